@@ -15,8 +15,8 @@ use std::process::{Command, ExitCode, Stdio};
 const REAL: [&str; 2] = ["crates/systole", "crates/lab"];
 /// What takes longest is built first.
 const LONGEST: [&str; 2] = ["--test", "daemons"];
-/// So many tests with real daemons are begun: the lab lets in as many as the processors bear, and those that measure wait until
-/// the others are done.
+/// The number of daemon tests that start at once. The lab admits as many as the processors bear, and tests that measure wait
+/// until the others are done.
 const UNDER_WAY: &str = "32";
 
 /// How a program ended, and which of its tests failed.

@@ -36,7 +36,7 @@ pub struct Key {
 }
 
 impl Key {
-    /// The secret; empty for `crc`, else never. Whoever copies it wipes the copy.
+    /// The secret; empty for `crc`, else never. A caller that copies it must wipe the copy.
     pub fn secret(&self) -> &[u8] {
         &self.secret
     }

@@ -11,7 +11,7 @@ pub(crate) fn check(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diag
     owned(authkeys, around, found);
 }
 
-/// Whoever may write the directory may put files of his own in the place of these.
+/// A user who may write to the directory can replace these files.
 fn owned(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
     let (Some(facts), Some(path)) = (around.directory, authkeys.parent()) else { return };
     let mut report = |code, message: String, cure: String| {

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Every round mends at least one fault; files with so many that this is not enough are left as they are.
+/// Every round mends at least one fault. Files that need more rounds are left as they are.
 const ROUNDS_MAX: usize = 64;
 
 /// What to do to the files.

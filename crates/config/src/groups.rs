@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use systole_core::{GroupId, GroupSettings, NodeName, Probing};
 
-/// Most groups: a beat has room for the claims of so many.
+/// The most groups whose claims fit into a beat.
 const GROUPS_MAX: usize = 1024;
 
 /// The groups in both their forms.

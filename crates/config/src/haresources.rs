@@ -87,7 +87,7 @@ pub(crate) fn parse(
     parser.entries
 }
 
-/// The addresses that it gives to whoever runs their group.
+/// The service addresses of all groups in the file.
 pub(crate) fn addresses(text: &[u8]) -> BTreeSet<IpAddr> {
     let nothing = Catalogue::default();
     let of_line = |line: Line<'_>| words(line.code().bytes, line.start, blank);

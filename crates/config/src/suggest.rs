@@ -36,7 +36,7 @@ pub(crate) fn meant<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str
     (alone && !of_one_series(&word, &near.to_lowercase())).then_some(near)
 }
 
-/// The candidates that are the same word but for a version in one of them: `php8.2-fpm` for `php-fpm`, `tomcat10` for `tomcat`.
+/// The candidates that differ from the word only by a version: `php8.2-fpm` for `php-fpm`, `tomcat10` for `tomcat`.
 pub(crate) fn versions<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Vec<&'a str> {
     let bare = |text: &str| text.to_lowercase().replace(|c: char| c.is_ascii_digit() || c == '.', "");
     let wanted = word.to_lowercase();

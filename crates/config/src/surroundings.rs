@@ -77,7 +77,7 @@ impl Surroundings {
     }
 }
 
-/// Who may change a directory.
+/// The rights on a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DirectoryFact {
     /// Permission bits (`st_mode & 0o7777`).

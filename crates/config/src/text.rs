@@ -1,5 +1,5 @@
 //! The bytes of a file to the text that was meant: encodings, line ends, blanks that are none to a machine.
-//! All three files pass through here, whoever reads them. Not here: lines and words (words.rs).
+//! Every reader of the three files goes through here. Not here: lines and words (words.rs).
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::sources::{SourceFile, Sources};

@@ -24,7 +24,8 @@ pub struct Resource {
     pub manners: Manners,
     /// A start said that it worked and did not.
     pub lied: bool,
-    /// The service is dead or hangs under a held address, and that for the so many-th time here.
+    /// Set while the service is dead or hangs under a held address: the number of that failure on
+    /// this node.
     pub down: Option<u64>,
     pub(crate) downs: u64,
     /// Its warm service runs here.
@@ -40,7 +41,7 @@ pub struct Resource {
 /// How the agents of a group behave on a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Manners {
-    /// So many causes make a start fail.
+    /// The number of active faults that make a start fail.
     pub start_fails: u32,
     /// A stop fails and leaves everything as it is.
     pub stop_fails: u32,

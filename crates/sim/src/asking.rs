@@ -1,5 +1,6 @@
-//! Asking the wire: who has a service address up answers, whatever becomes of beats and daemons. Questions and answers
-//! can be lost and late; a machine that stands still answers nobody. And the judge of who took what still answered.
+//! Asking the wire: a machine that has a service address answers for it, whatever becomes of beats and daemons.
+//! Questions and answers can be lost and late; a machine that stands still answers nobody. And the judge of who took
+//! what still answered.
 //! Not here: what a node makes of it (systole-core), frames (the program's own).
 
 use crate::clock::MS;
@@ -10,7 +11,7 @@ use systole_core::{Condition, GroupId, Input, Probing, Wire};
 
 /// Questions in a round, as the program does it.
 const TIMES: u32 = 3;
-/// Whoever has put up the address so shortly before may not have been heard.
+/// A machine that added the address this recently may not have been heard.
 const RACE_NS: u64 = 1500 * MS;
 
 /// A round under way.
@@ -119,13 +120,13 @@ impl World {
         }
         let since = self.now.saturating_sub(RACE_NS);
         let lossy = self.lossy_at.is_some_and(|at| at >= since) || self.weather.loss > 0 || self.weather.delay_ms > 20;
-        // Answers of before may have been lost, or later than their round.
+        // Earlier answers may have been lost, or have come after their round.
         let lossy = lossy || self.weather_at >= since && since > 0;
         let calm = |at: Option<u64>| at.is_none_or(|at| at < since);
         let wires = (0..self.links.len())
             .all(|link| calm(self.wire(index, other, link).broken_at) && calm(self.wire(other, index, link).broken_at));
         let (here, there) = (&self.nodes[index], &self.nodes[other]);
-        // A machine whose clock stood still too takes an answer of before for a new one (P3).
+        // A machine whose clock stood still too takes an old answer for a new one (P3).
         let lossy = lossy || here.clock.stood > 0 && here.away_at.is_some_and(|at| at >= since);
         let settled = there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {

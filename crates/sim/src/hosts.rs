@@ -9,9 +9,9 @@ use systole_core::Input;
 /// One of them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Host {
-    /// It answers nobody; so many causes.
+    /// The number of active faults that keep it from answering anybody.
     down: u32,
-    /// It does not answer that node; so many causes each.
+    /// For each node, the number of active faults that keep the host from answering it.
     cut: Vec<u32>,
 }
 

@@ -111,7 +111,7 @@ impl World {
         }
         if outcome == Outcome::Done {
             self.service_runs(index, group, id);
-            // Who watches again sees what died meanwhile.
+            // When watching resumes, it finds what died meanwhile.
             self.notice(index, group);
         }
         self.tell(|w| format!("{}: job on group {group} ends: {outcome:?}", w.nodes[index].name));
@@ -138,7 +138,7 @@ impl World {
         let node = &mut self.nodes[index];
         node.hands_up = true;
         let clock_now = node.clock.shows(self.now).0;
-        // What the right of before still leaves, in whole seconds as the kernel counts them.
+        // What is left of the earlier right, in whole seconds as the kernel counts them.
         let left = |right: Right| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
         let lasts = |r: &Resource| match (seen(r), r.right.and_then(left)) {
             (Condition::Running, Some(for_s @ 1..)) if r.holds => Condition::Lasts { for_s },
@@ -240,7 +240,8 @@ impl World {
 fn seen(resource: &Resource) -> Condition {
     if resource.down.is_some() && resource.told != resource.down && resource.manners.service_hangs > 0 && resource.holds
     {
-        // It is there; that it does not answer shows later. Of what has failed hands asks that too.
+        // It is there; that it does not answer shows later. Hands checks the answer at once only
+        // for a service that has failed.
         return Condition::Running;
     }
     if resource.manners.status_lies > 0 && resource.found == Condition::Running {

@@ -16,9 +16,9 @@ const SWITCH: u64 = 500 * MS;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leader {
     node: Option<usize>,
-    /// It has none, so many causes: those who choose it do not hear each other.
+    /// The number of active faults that prevent an election: the voters do not hear each other.
     none: u32,
-    /// Its page answers nothing on these nodes; so many causes each.
+    /// For each node, the number of active faults that silence the page there.
     mute: Vec<u32>,
     /// The number of the choice under way; an older one has been overtaken.
     choice: u64,
@@ -39,12 +39,12 @@ impl World {
         self.leaders[group].node == Some(index)
     }
 
-    /// So late a group may be served after the death of its leader, beyond all others.
+    /// The extra time for which a group may stay unserved after its leader has died.
     pub(crate) fn led_late(&self) -> u64 {
         if self.following().is_empty() { 0 } else { self.election() + PERIOD }
     }
 
-    /// So long an application needs to see that its leader is gone.
+    /// The time that an application needs to see that its leader is gone.
     fn election(&self) -> u64 {
         nanos(self.plan.timing().deadtime()) / 4
     }

@@ -18,16 +18,16 @@ const RECORDED_MAX: usize = 400;
 pub enum Medium {
     /// Datagrams in netstring form.
     Lan,
-    /// Text form at so many baud.
+    /// Frames in text form, at this baud rate.
     Serial { baud: u64 },
 }
 
 /// One direction between two nodes on one link.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Wire {
-    /// So many causes cut it.
+    /// The number of active faults that cut it.
     pub(crate) cut: u32,
-    /// So many causes keep beats from passing, and beats alone.
+    /// The number of active faults that drop beats and nothing else.
     pub(crate) filtered: u32,
     /// When it was cut or filtered last.
     pub(crate) cut_at: Option<u64>,

@@ -22,13 +22,13 @@ pub struct Disk {
     pub pause: Option<(Pause, u64)>,
 }
 
-/// How its disk behaves; so many causes each.
+/// How its disk misbehaves, as counts of active faults.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct DiskManners {
     pub(crate) full: u32,
     pub(crate) unreadable: u32,
     pub(crate) hangs: u32,
-    /// So many writes to come fail.
+    /// The number of coming writes that fail.
     pub(crate) sync_fails: u32,
     /// The present life could not be written at its start.
     pub(crate) unwritten: bool,
@@ -61,7 +61,7 @@ pub struct Node {
     pub disk: Disk,
     /// Its disk as it was after its first start.
     pub backup: Disk,
-    /// The wall clock is wrong by so many seconds.
+    /// The error of the wall clock, in seconds.
     pub wall_error_s: i64,
     pub clock: Clock,
     /// The truth, a group each.
@@ -70,7 +70,7 @@ pub struct Node {
     pub(crate) life: u64,
     pub(crate) hands_up: bool,
     pub(crate) hands_life: u64,
-    /// So long an older hands still releases what ran here; the next one waits for it.
+    /// Until then the previous hands is still releasing what ran here. The next hands waits for it.
     pub(crate) releasing_until: Option<u64>,
     /// What it says when all is released, and until when that is of use.
     pub(crate) last_words: (Vec<Message>, u64),
@@ -91,7 +91,7 @@ pub struct Node {
     /// A life was to be written while no hands was there; the next one is told when heart hears of it.
     pub(crate) unkept: bool,
     pub(crate) disk_manners: DiskManners,
-    /// Its key is another one than everywhere else; so many causes.
+    /// The number of active faults that give it a key which no other node has.
     pub(crate) wrong_key: u32,
     /// When hands was last told to keep the addresses.
     pub(crate) kept_at: u64,

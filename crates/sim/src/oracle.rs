@@ -35,7 +35,7 @@ use systole_core::{Assertion, Beat, Body, ClaimState, Generation, GroupId, Messa
 
 /// Frames that were said longer ago than this are recordings.
 const FRESH_NS: u64 = 3_000_000_000;
-/// So many lost messages are asked for at most.
+/// The most lost messages that a node asks for.
 const MISSED_MAX: u64 = 250;
 /// A frame that much ahead of the newest one may be forged, and waits until that falls silent.
 const FAR: u64 = 500;
@@ -43,7 +43,7 @@ const FAR: u64 = 500;
 /// The rules, by their names in the list of invariants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Invariant {
-    /// One owner, but for what no timing can tell from death.
+    /// One owner, except in faults that no timing can tell from death.
     S1,
     /// Two owners end as soon as they hear each other.
     S2,
@@ -57,7 +57,7 @@ pub enum Invariant {
     S7,
     /// Nobody takes what a failed stop left behind.
     S9,
-    /// Who slept says nothing that was true before, until it has looked.
+    /// After a stall a node repeats no earlier claim until it has looked again.
     S6,
     /// Nothing is started after it failed, nor on what did not stop.
     S8,
@@ -75,13 +75,14 @@ pub enum Invariant {
     L1,
     /// Without further faults every group runs exactly once.
     L2,
-    /// Who is left is of one mind, whatever has become of the others.
+    /// The remaining nodes agree, whatever has become of the others.
     L3,
     /// A node that comes back is one of them at once.
     L4,
-    /// Who has no address announces none, and who got it from one that only slept announces it again.
+    /// A node announces only addresses that it holds. It announces again what it took from a peer
+    /// that was only stalled.
     L5,
-    /// Who leaves in good order hands over at once.
+    /// A node that shuts down cleanly hands over at once.
     L7,
     /// Quiet stays quiet.
     L8,

@@ -23,7 +23,7 @@ pub(crate) struct View {
     pub(crate) powered: bool,
     /// What each cable said last of the machine at its other end, where it says anything.
     pub(crate) live: Vec<Option<bool>>,
-    /// Ports of switches that are silent, a link each; so many causes.
+    /// For each link, the number of active faults that silence its switch port.
     pub(crate) shut: Vec<u32>,
     /// The interfaces on which hands asks who is there, and which such word it was.
     pub(crate) looks: (Vec<String>, u64),
@@ -94,7 +94,7 @@ impl World {
         })
     }
 
-    /// Does a question on that link get an answer within so long? One of several does, unless the network is very slow.
+    /// Does a question on that link get an answer within `span`? One of several does, unless the network is very slow.
     fn answered_within(&mut self, span: u64, times: u64) -> bool {
         (0..times).any(|turn| {
             let late = 2 * self.random.below(self.weather.delay_ms * MS + MS);

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use systole_core::{Body, Message};
 use systole_wire::{Frame, Keys, Stamp, encode_net, encode_text, message, text_weight};
 
-/// One message in so many goes through encoder and decoder all the same, and so does each without a number.
+/// Every n-th message goes through encoder and decoder all the same, and so does each without a number.
 const SPELLED_EVERY: u64 = 32;
 
 #[derive(Debug, Clone)]
@@ -52,7 +52,7 @@ impl Parcel {
         }
     }
 
-    /// What whoever has these keys reads, if nobody has touched its bytes.
+    /// What a receiver with these keys reads, if the bytes are untouched.
     pub(crate) fn said(&self, wrong: bool) -> Option<&Message> {
         match self {
             Parcel::Letter(letter, _) if letter.wrong == wrong => Some(&letter.said),
@@ -82,7 +82,7 @@ impl From<Vec<u8>> for Parcel {
     }
 }
 
-/// Messages of one shape are of one length, but for a digit of their numbers.
+/// Messages of one shape are of one length, apart from a digit of their numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shape {
     body: Discriminant<Body>,

@@ -12,11 +12,11 @@ use systole_core::{Condition, Input, JobKind, Pulse};
 
 /// Woken later than this, heart takes it for a stall, as the program does.
 const STALL_NS: u64 = 100 * MS;
-/// So many happenings without any time passing are a circle.
+/// This many events without any time passing are an endless loop.
 const AT_ONCE_MAX: u32 = 20_000;
 
 impl World {
-    /// Lets so many nanoseconds pass.
+    /// Lets `span` nanoseconds pass.
     ///
     /// # Errors
     /// What the judge found; time stands still then.
@@ -247,7 +247,7 @@ impl World {
             passes && world.shares_key(from, to) && world.wire(from, to, link).cut_at.is_none_or(|at| at < since)
         };
         let working = (0..self.links.len()).filter(|link| works(self, *link)).count();
-        // Of one that is left a few beats in a row may be lost even when few are.
+        // The last working link may lose a few beats in a row, even at a low rate of loss.
         working == 0 || working == 1 && (self.weather.lost() > 0 || self.weather_at >= since)
     }
 
@@ -259,7 +259,7 @@ impl World {
         node.pulled.iter().all(|causes| *causes > 0) || shown && node.uncabled_at.is_some_and(|at| at >= lately)
     }
 
-    /// Has it run for less than a dead time? Of one that it has not heard it knows nothing yet, but for recordings.
+    /// Has it run for less than a dead time? Then only replays can have told it of a peer that it has not heard.
     fn is_young(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let age = node.own_time(self.now).saturating_sub(node.clock.shows(node.booted_at).0);
@@ -284,10 +284,11 @@ impl World {
                 continue;
             }
             let since = self.oracle.last_heard(index, other).unwrap_or(self.nodes[index].booted_at);
-            // Who has no carrier on any link is the one that is cut off, whatever he hears.
+            // A node without carrier on any link is the one that is cut off, whatever it hears.
             let isolated = self.is_isolated(index);
             let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
-            // Whom no question reaches has no power as far as anybody can know, where a cable says so in the same moment.
+            // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
+            // cut.
             let heard_own = self.oracle.last_heard_own(index, other);
             let none = |pulse| matches!(pulse, Pulse::None { .. });
             let in_vain = self.oracle.watches[index].pulses_since(other, heard_own).any(none)

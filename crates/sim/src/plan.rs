@@ -181,7 +181,7 @@ impl Plan {
         self.hosts().get(host).map_or("?", NodeName::as_str)
     }
 
-    /// So many hosts are pinged by all nodes.
+    /// Has all nodes ping `count` hosts.
     pub(crate) fn pinging(&mut self, count: usize) {
         let hosts = (0..count).filter_map(|n| NodeName::new(&format!("192.0.2.{}", 250 + n)).ok());
         let hosts: Vec<NodeName> = hosts.collect();
@@ -214,7 +214,7 @@ pub(crate) fn timing_of([keepalive, warntime, deadtime, initdead]: [u64; 4]) -> 
     timing.unwrap_or_else(|e| unreachable!("the times are consistent: {e}"))
 }
 
-/// So many groups with one address each, their homes on one node after the other.
+/// `count` groups with one address each. Their homes rotate through the nodes.
 pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> {
     let group = |number: usize| {
         let mut nodes = names.to_vec();

@@ -79,7 +79,7 @@ impl Stage {
         &self.world.plan
     }
 
-    /// Who serves a group while nothing is wrong.
+    /// Where a group runs while nothing is wrong.
     pub fn owner(&self, group: usize) -> Stands {
         trial::stands(&self.world, group)
     }

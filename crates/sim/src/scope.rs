@@ -15,11 +15,11 @@ use systole_core::Ask;
 
 pub use situation::Situation;
 
-/// So many frames are delivered or lost, in all combinations.
+/// The number of frames that are delivered or lost, in all combinations.
 pub const FRAMES: u32 = 12;
-/// So many frames are delivered, lost, late or doubled, in all combinations.
+/// The number of frames that are delivered, lost, late or doubled, in all combinations.
 pub const TURNED_FRAMES: u32 = 6;
-/// At each of so many events something breaks.
+/// The number of events at which a breakage is tried.
 pub const EVENTS: u32 = 200;
 
 /// One way in which a situation can go.
@@ -29,7 +29,7 @@ pub enum Case {
     Losses(u32),
     /// Two bits tell what becomes of frame n.
     Turns(u32),
-    /// After so many events this breaks on that node.
+    /// `breakage` hits `node` after `event` events.
     Breaks { event: u32, breakage: Breakage, node: usize },
 }
 

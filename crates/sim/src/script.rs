@@ -33,7 +33,7 @@ pub struct Step {
 /// How a run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// So many milliseconds after the last act.
+    /// `ms` milliseconds after the last act.
     After { ms: u64 },
     /// Everything is mended, and then it must serve, stay quiet, and survive the loss of one node.
     Mended,

@@ -31,7 +31,7 @@ pub(crate) struct Now {
 }
 
 impl World {
-    /// So much time passes, and all is as it was seen last.
+    /// Counts `span` towards the state that was seen last.
     pub(crate) fn count_time(&mut self, span: u64) {
         for group in &mut self.standing_now {
             self.totals.groups_ns += span;
@@ -40,7 +40,7 @@ impl World {
         }
     }
 
-    /// A group is seen: so many have its address.
+    /// Notes how many nodes have the group's address.
     pub(crate) fn see_standing(&mut self, group: usize) {
         let mut holders = self.nodes.iter().filter(|node| node.frozen.is_none() && node.resources[group].holds);
         let (first, second) = (holders.next(), holders.next());

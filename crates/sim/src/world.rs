@@ -28,7 +28,7 @@ use std::sync::Arc;
 use systole_core::{Ask, AskId, Generation, Identity, Input, JobId, LinkName, Message, Moment, Uuid};
 use systole_wire::{Frame, Keys, TextStream, encode_text};
 
-/// So late at most the kernel takes expired addresses away.
+/// The longest delay with which the kernel removes an expired address.
 pub(crate) const KERNEL_LATE: u64 = SECOND;
 
 /// Something that will happen.
@@ -194,13 +194,13 @@ pub struct World {
     pub(crate) drawn_off: u64,
     /// What is pinged.
     pub(crate) hosts: Vec<Host>,
-    /// Who leads, a group each.
+    /// The leader of each group.
     pub(crate) leaders: Vec<Leader>,
     /// The recording of one of the nodes.
     pub(crate) tape: Option<Tape>,
     /// How often one was moved because a switch was silent.
     pub(crate) cut_off: u64,
-    /// The router answers nobody; so many causes.
+    /// The number of active faults that keep the router from answering.
     pub(crate) router_down: u32,
     asks: u64,
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use systole_sim::scenario::Scenario;
 
-/// So many at least were asked for when this began; fewer means that some were lost.
+/// A lower bound, which shows when scenarios get lost.
 const AT_LEAST: usize = 60;
 
 #[test]

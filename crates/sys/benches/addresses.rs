@@ -13,7 +13,7 @@ const SIZES: [u32; 3] = [1, 100, 1000];
 const SAMPLES: usize = 40;
 const INSIDE: &str = "SYSTOLE_BENCH_INSIDE";
 
-/// What is measured, with so many addresses.
+/// A measurement, given the number of addresses.
 type Measured = fn(u32) -> Duration;
 
 fn main() -> ExitCode {

@@ -77,8 +77,8 @@ impl Netlink {
         self.change(messages).into_iter().map(address::added).collect()
     }
 
-    /// Gives each of `addresses` so many seconds (1 or more) from now on; one result each, in their order. One that is
-    /// gone is there again: whoever calls this must know that it may be.
+    /// Gives each of `addresses` `lifetime_s` seconds (1 or more) from now on; one result each, in their order. An
+    /// address that is gone is added again, so the caller must still have the right to it.
     pub fn refresh_addresses(&mut self, addresses: &[Address], lifetime_s: u32) -> Vec<io::Result<()>> {
         let messages = addresses.iter().map(|address| encode::refresh(address, lifetime_s)).collect();
         self.change(messages).into_iter().map(|result| result.map_err(io::Error::from)).collect()

@@ -36,7 +36,7 @@ pub struct Prober {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heard {
     pub ip: IpAddr,
-    /// Who said it, by its hardware address; never our own.
+    /// The hardware address of the sender; never our own.
     pub mac: [u8; 6],
     /// It has no such address yet, but asks for it too.
     pub asks: bool,

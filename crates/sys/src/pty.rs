@@ -51,8 +51,8 @@ pub fn lose_carrier(line: &impl AsFd) -> io::Result<bool> {
     if done == 0 { Ok(true) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The two ends of a null-modem cable. Who wants the cable plugged copies what comes from one master to the other;
-/// who does not copy has pulled it.
+/// The two ends of a null-modem cable. The cable is plugged while the caller copies bytes between the two masters,
+/// and pulled while it does not.
 pub fn null_modem() -> io::Result<[Pty; 2]> {
     Ok([Pty::open()?, Pty::open()?])
 }

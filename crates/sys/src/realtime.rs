@@ -127,7 +127,7 @@ pub fn undumpable() -> Result<(), RealtimeError> {
 }
 
 /// Sets how readily the kernel ends this process when memory runs out: -1000 never, 0 ordinary, 1000 first.
-/// Children inherit it: who starts services sets 0 first (raising needs no right).
+/// Children inherit it: a process that starts services sets 0 first (raising needs no right).
 pub fn oom_score_adj(score: i16) -> Result<(), RealtimeError> {
     std::fs::write("/proc/self/oom_score_adj", score.to_string()).map_err(RealtimeError::OutOfMemory)
 }

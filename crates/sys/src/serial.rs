@@ -140,8 +140,8 @@ impl AsFd for SerialLink {
     }
 }
 
-/// What the other machine, or the plug, puts on the lines of that port now; `None` where it has no such lines. Whoever uses the
-/// port is not disturbed.
+/// What the other machine, or the plug, puts on the lines of that port now; `None` where it has no such lines. A program that
+/// uses the port is not disturbed.
 ///
 /// # Errors
 /// In words: the port cannot be opened.

@@ -77,7 +77,7 @@ impl UdpLink {
         Ok(UdpLink::new(receiver, sender, to))
     }
 
-    /// `ucast device peer`: sends to `peer`, receives on `port` of the device whoever speaks.
+    /// `ucast device peer`: sends to `peer`, receives on `port` of the device from any sender.
     ///
     /// The kernel spreads datagrams over all sockets of a device and port, so only the first link there may have one;
     /// for each further peer use [`UdpLink::sending_only`].

@@ -1,4 +1,5 @@
-//! The kernel's watchdog: whoever opens its device writes to it again and again, or the machine restarts.
+//! The kernel's watchdog: once its device is open, it must be written to regularly, or the machine
+//! restarts.
 //! Not here: how often, and in which thread.
 
 mod driver;
@@ -82,7 +83,7 @@ pub struct Watchdog {
 
 impl Watchdog {
     /// Opens and thereby starts it, with that timeout if the driver takes it. A named pipe is taken too: it restarts
-    /// nothing, and whoever reads it sees what a device would.
+    /// nothing, and its reader sees what a device would.
     ///
     /// # Errors
     /// What is wrong with the device; it was not started.

@@ -1,14 +1,12 @@
 //! How a Systole node's part of the beat is spelled: the text field `sy` of `status`.
 //! Not here: what claims mean (systole-core), the field's place in the frame (message).
 //!
-//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...]
-//! [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [h=NODE/GEN/SEQ]... [g=ID/STATE/EPOCH/FITNESS[/TO]]...`, words separated by
-//! one blank; VERSION decimal, all other numbers lower-case hex without padding, digest and group of eight digits.
-//! WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte.
-//! Short, because a serial line at 19200 baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer;
-//! version 3 adds `b`, the sender is back within so many milliseconds, and `w`, it waits so long for that node; version 4
-//! adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by. The lowest version that has words for all
-//! is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
+//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [h=NODE/GEN/SEQ]...
+//! [g=ID/STATE/EPOCH/FITNESS[/TO]]...`, words separated by one blank; VERSION decimal, all other numbers lower-case hex without padding, digest and group of eight
+//! digits. WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte. Short, because a serial line at 19200
+//! baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer; version 3 adds `b`, the milliseconds within which the sender is back, and `w`, how
+//! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by.
+//! The lowest version that has words for all is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
 //! versions known here anything unexpected refuses the frame.
 
 use crate::reject::Reject;

@@ -25,7 +25,7 @@ pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Rej
     }
 }
 
-/// The sender's name stands near the beginning, whoever wrote the frame.
+/// Both Heartbeat and Systole write the sender's name near the beginning.
 const NAME_WITHIN: usize = 1024;
 
 /// Is that name written on a frame as its sender's? Asked of refused frames only, which say nothing else; anybody can

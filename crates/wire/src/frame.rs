@@ -5,9 +5,9 @@
 pub const FRAME_MAX: usize = 64 * 1024;
 /// Most fields in a frame, the inner signature included.
 pub const FIELDS_MAX: usize = 64;
-/// A beat has so many or fewer.
+/// A beat has at most this many fields.
 const FIELDS_USUAL: usize = 16;
-/// Names and values of most beats fit into so many bytes.
+/// Names and values of most beats fit into this many bytes.
 const BYTES_USUAL: usize = 512;
 /// Longest field name in bytes.
 pub const NAME_MAX: usize = 32;

@@ -149,7 +149,7 @@ fn wait(mut child: Child, longest: Duration) -> Result<Option<ExitStatus>> {
     Ok(None)
 }
 
-/// Who found it, by the words of a judge that is not content.
+/// The check that caught the mutant, read from the judge's complaint.
 fn named(said: &str) -> (String, Option<u64>) {
     for line in said.lines() {
         if let Some((seed, rest)) = line.strip_prefix("seed ").and_then(|rest| rest.split_once(": "))

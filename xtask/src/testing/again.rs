@@ -7,7 +7,7 @@ use anyhow::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// So often it has to pass alone, and as often under load.
+/// How many times it has to pass alone, and again under load.
 const TIMES: usize = 3;
 /// Threads that only compute, for each processor.
 const EACH: usize = 4;

@@ -49,7 +49,7 @@ impl Reader<'_> {
         self.found.push(at(self.page, severity, code, &sign, message).label(label));
     }
 
-    /// `#@` behind other words: Heartbeat would skip it silently, and so would whoever reads over it.
+    /// `#@` behind other words: Heartbeat would skip it silently, and a reader would overlook it.
     pub(super) fn trailing(&mut self, word: &Word, rest: &[Word]) {
         if rest.iter().any(|w| w.text.starts_with("#@")) {
             let message = "a `#@` word must stand on a line of its own";

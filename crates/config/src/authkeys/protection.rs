@@ -28,7 +28,7 @@ impl Protection {
         format!("frames are signed with {}{also}", name(&self.signs))
     }
 
-    /// One line, when whoever can send to the network can speak for a node: why, and what to do.
+    /// A warning of one line, if any sender on the network can pose as a node: why, and what to do.
     pub fn open(&self) -> Option<String> {
         const WHO: &str = "whoever can send to this network can move or stop the service";
         if self.signs.method == Method::Crc {

@@ -13,7 +13,7 @@ const SECRET_MIN: usize = 16;
 const WORD_MAX: usize = 24;
 /// Secrets with fewer different bytes are a row of one key.
 const DIFFERENT_MIN: usize = 6;
-/// What stands in manuals and example files, in lower case; whoever can read can have them.
+/// Keys that manuals and example files have published, in lower case.
 const EXAMPLES: [&str; 12] = [
     "hi!",
     "hello!",

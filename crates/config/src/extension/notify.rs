@@ -19,7 +19,7 @@ pub enum Receiver {
 }
 
 impl fmt::Display for Receiver {
-    /// Without the path of a web hook: whoever knows that can write there.
+    /// Leaves out the path of a web hook, which is its secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Receiver::Mail(address) => f.write_str(address),

@@ -1,5 +1,5 @@
-//! What stands in haresources twice: a line for each machine, a resource in two groups.
-//! One line serves all nodes; whoever writes a second one for the other machine gives one address to two groups.
+//! What stands in haresources twice: a line for each machine, a resource in two groups. One line serves all
+//! nodes. A second line for the other machine gives one address to two groups.
 
 use super::Maker;
 use super::once::{is_disk_of_one, is_needed};

@@ -12,7 +12,7 @@ use systole_config::{Fixed, Severity, Sources, Surroundings, fix, read};
 const HARESOURCES: &str = "# the web site\nnico.test.local IPaddr2::192.168.1.236/24/eth0:0 apache2 MailTo::root\n\
                            dracofeu 192.168.1.5 Filesystem::/dev/sdb1::/srv::ext4 \\\n  postfix # mail\n";
 
-/// A file to which so many slips happened: letters left out, typed in, typed twice, swapped.
+/// A file with a few typing errors: letters left out, added, doubled or swapped.
 fn damaged(good: &'static str) -> impl Strategy<Value = Vec<u8>> {
     let slip = (0..4_u8, any::<prop::sample::Index>(), prop::sample::select(&b" \n#:/\\1a.-\r,;\xa0"[..]));
     proptest::collection::vec(slip, 0..8).prop_map(move |slips| {
@@ -62,7 +62,7 @@ proptest! {
         prop_assert!(again.files.is_empty(), "{:?} -> {:?}", texts(&fixed.sources), texts(&again.sources));
     }
 
-    /// But for a letter typed twice (`webb`), which is a slip and is mended.
+    /// The exception is a doubled letter (`webb`), which is a typing error and is mended.
     #[test]
     fn two_names_never_become_one(
         names in proptest::collection::vec("mysql[123ac]?|(web|nico|postfix|apache|n)[123acd]?", 2..8),

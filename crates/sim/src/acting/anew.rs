@@ -7,7 +7,7 @@ use crate::world::{Happening, World};
 use std::collections::VecDeque;
 use systole_core::{Body, Message};
 
-/// He keeps what answers to the first of so many nanoseconds of each life.
+/// The attacker records the answers to this first stretch of each life.
 const KEPT_NS: u64 = 4 * SECOND;
 /// An answer that is further ahead fits to nothing that the node will say soon, so there is no use in waiting.
 const FAR: u64 = 1000;

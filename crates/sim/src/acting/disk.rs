@@ -70,7 +70,7 @@ impl World {
         let fails = manners.full > 0 || manners.unreadable > 0;
         let mut known = node.disk.clone();
         if manners.unreadable > 0 {
-            // Whoever can read nothing is a new node.
+            // A node that can read nothing of its disk is a new node.
             known = Disk { identity: known.identity.wrapping_add(16), ..Disk::default() };
         }
         known.generation = known.generation.saturating_add(1).max(wall);

@@ -24,8 +24,7 @@ impl World {
         node.hands_up && node.core.as_ref().is_some_and(|core| core.stays().is_some())
     }
 
-    /// So long after everything was mended a maintenance that somebody has begun is over on all nodes, and with it the dead
-    /// time that counts from there.
+    /// The time from the last repair until any maintenance is over on all nodes, including the dead time that follows it.
     pub(crate) fn peace_left(&self) -> u64 {
         let end = self.nodes.iter().filter_map(|node| node.maintained).map(|(_, end)| end).max();
         let dead = nanos(self.plan.timing().deadtime()) / 100 * 102;

@@ -62,7 +62,8 @@ impl World {
         self.grant(index, Right { until, ground: Ground::LastBeat });
     }
 
-    /// Heart ends and leaves everything running, as hands tells the kernel: so long from that moment of its clock.
+    /// Heart ends and leaves everything running. Its addresses live for `lifetime_s` from `since`, by its own
+    /// clock.
     pub(crate) fn restarts(&mut self, index: usize, since: Moment, lifetime_s: u32) {
         self.tell(|w| format!("{}: ends, and leaves its addresses for {lifetime_s} s", w.nodes[index].name));
         self.grant(index, Right { until: since.0 + u64::from(lifetime_s) * SECOND, ground: Ground::Restart });

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use systole_core::{Body, Generation, Message, Output, Sequence};
 
-/// So many of its own messages are kept.
+/// The number of its own messages that it keeps.
 const KEPT_MAX: usize = 500;
 /// A hole that is larger is not asked for.
 const HOLE_MAX: u64 = 250;

@@ -1,4 +1,4 @@
-//! The operator: who asks how things are is told at once (L10), and what was refused does not happen later by itself.
+//! The operator: a status request is answered at once (L10), and what was refused does not happen later by itself.
 //! Not here: what the questions set in motion.
 
 use super::Invariant;
@@ -23,7 +23,7 @@ impl World {
         self.judge_told(index, before);
     }
 
-    /// Has it answered, where there were so many answers before?
+    /// Checks that the node has answered. `before` is the count of answers before the question.
     pub(super) fn judge_told(&mut self, index: usize, before: u64) {
         if self.nodes[index].runs() && self.oracle.answered == before {
             let what = format!("{} does not say how things are", self.nodes[index].name);

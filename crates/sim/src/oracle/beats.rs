@@ -93,7 +93,7 @@ impl World {
         if speaks || near {
             watch.number(from, number);
         }
-        // Who has the key, or the name, says what it likes.
+        // A sender with the key, or the name, can say what it likes.
         let forged = number <= self.oracle.doubted[to][from] || self.oracle.doubtful(from);
         if !forged && self.oracle.never_said(from, number) {
             let what = format!("{} hears of {} what it never said: {number:?}", self.nodes[to].name, message.from);

@@ -1,5 +1,5 @@
-//! Whom clients reach (W3): no group leaves a node that is reached because neighbours say otherwise, and none stays on one that
-//! is not while another one is. Not here: who is reached (outside.rs).
+//! The reach of clients (W3): no group leaves a node that is reached because neighbours say otherwise, and none stays on one
+//! that is not while another one is. Not here: who is reached (outside.rs).
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};

@@ -8,9 +8,9 @@ use crate::world::World;
 use std::time::Duration;
 use systole_core::{Body, Claim, Event, Generation, Input, Message, Moment, Output, Sequence};
 
-/// So many attacks of one run are compared.
+/// The most attacks that are compared in one run.
 const COMPARED_MAX: u32 = 2;
-/// So many frames are repeated at once.
+/// The number of frames that are replayed at once.
 const REPEATED: usize = 20;
 
 impl World {
@@ -34,7 +34,7 @@ impl World {
         let span = self.plan.timing().deadtime() + 2 * self.plan.timing().keepalive();
         let without = self.decisions(to, &[], span);
         let with = self.decisions(to, frames, span);
-        // A later life of its own is true whoever tells of it, and however late.
+        // News of a later life of the node itself is true from any sender, however late.
         if with.raised {
             return;
         }
@@ -58,7 +58,8 @@ impl World {
             let Ok(message) = self.reader.read(&recorded.parcel, &self.keys, false) else { continue };
             let Some(number) = message.generation.zip(message.sequence) else { continue };
             let watch = &self.oracle.watches[to];
-            // Who hears a life by recordings alone may have doubted each of them when it came, one link's and not the other's.
+            // A node that hears a life only through replays may have doubted each frame when it came, and differently on each
+            // link.
             let truly = watch.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
             let lives = |heard: &super::Heard| heard.number.0 == number.0 && truly >= Some(heard.life_own);
             if !self.oracle.heard[to][recorded.from].as_ref().is_some_and(lives) {
@@ -107,7 +108,7 @@ impl World {
     }
 }
 
-/// What a core wants, as text, but for what it may do with old frames.
+/// What a core wants, as text, leaving out what it may do with old frames.
 #[derive(Default)]
 struct Decided {
     /// Claims, where they changed.

@@ -12,7 +12,8 @@ use systole_core::{FastDead, Input, Observed, Pulse};
 const FLOOR_NS: u64 = 800 * MS;
 /// The answer to the first question gets so long to come.
 const ANSWER_NS: u64 = 500 * MS;
-/// So long a machine is asked for whose cable went dead; its last word may come 5 ms after that.
+/// How long a machine is probed after its cable went dead. Its last message may come 5 ms after
+/// that.
 const EXAMINED_NS: u64 = 195 * MS;
 const DAY_S: u64 = 24 * 3600;
 

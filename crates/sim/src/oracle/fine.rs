@@ -58,8 +58,8 @@ impl World {
     fn is_dead_all_the_same(&self, index: usize, group: usize, said: &Claim) -> bool {
         let (node, resource) = (&self.nodes[index], &self.nodes[index].resources[group]);
         let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.old;
-        // Of one whose agent lied when it was started hands says that it is not watched. What somebody takes away by hand it
-        // does not see here.
+        // If the agent lied at the start, hands reports the service as not watched. What somebody takes away by hand it does
+        // not see here.
         let dead = match said.state {
             ClaimState::Running => resource.found != Condition::Running || resource.down.is_some(),
             ClaimState::Idle | ClaimState::Want => {

@@ -1,5 +1,5 @@
-//! What is given away is given to somebody who can take it, by the last that was heard of him; and for want of a cable
-//! nothing is let go that nobody else could serve (L12). Not here: homes (words.rs), the place of wishes (oracle.rs).
+//! A node gives a group only to a peer that could take it when last heard. A node without a cable keeps a group that
+//! no other node could serve (L12). Not here: homes (words.rs), the place of wishes (oracle.rs).
 
 use super::Invariant;
 use crate::run::nanos;

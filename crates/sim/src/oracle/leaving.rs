@@ -1,4 +1,5 @@
-//! Who was told to leave is gone as soon as nothing is left to be stopped, and leaves nothing behind (L7, S7).
+//! A node that was told to leave is gone as soon as nothing is left to be stopped, and leaves nothing behind
+//! (L7, S7).
 //! Not here: what becomes of its groups (endings.rs).
 
 use super::Invariant;

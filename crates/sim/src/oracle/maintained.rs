@@ -1,5 +1,5 @@
-//! Who is excused because somebody works in peace: nothing is started, moved or taken meanwhile, nor before the dead time that
-//! counts from its end is over. Two owners are never excused. Not here: that it ends (run.rs).
+//! What maintenance excuses: nothing is started, moved or taken during it, nor for a dead time after its end. Two owners are
+//! never excused. Not here: that it ends (run.rs).
 
 use crate::clock::SECOND;
 use crate::run::nanos;

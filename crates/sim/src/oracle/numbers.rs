@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use systole_core::{Generation, Sequence};
 
-/// So many are kept.
+/// The most numbers that are kept.
 const NUMBERS_MAX: usize = 1000;
 
 /// Nearly all come in their order, and nearly all questions are about the newest ones.

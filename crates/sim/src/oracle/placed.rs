@@ -58,7 +58,7 @@ impl World {
     pub(super) fn is_placed_by_hand(&self, index: usize, group: usize, home: usize) -> bool {
         let Some(Placed { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
-        // Whom it took for dead is gone to it, and back when it is heard again.
+        // For this node, a peer that it declared dead is gone until it is heard again.
         let died = self.oracle.watches[index].deaths.contains_key(&home);
         node == index && was_there(index) && was_there(home) && !died
     }

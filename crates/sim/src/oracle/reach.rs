@@ -28,7 +28,7 @@ impl World {
         if self.nodes[index].thawed_at.is_some_and(|at| said.is_none_or(|said| at >= said)) {
             return;
         }
-        // Of what the other one reached in a life that is over nothing is kept here.
+        // This node keeps nothing of what the peer reached in an earlier life.
         if said.is_some_and(|said| said < self.nodes[other].booted_at) {
             return;
         }

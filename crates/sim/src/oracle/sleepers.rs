@@ -1,5 +1,6 @@
-//! Who takes a group because its holder is silent announces it once more when that one is heard again and has let go: it may
-//! only have slept, and the neighbours may have its hardware address (L5). Not here: two that hold it at once (oracle.rs).
+//! A node that takes a group from a silent holder announces it again when that holder is heard and has let go. The holder
+//! may only have stalled, and the neighbours may have its hardware address (L5). Not here: two that hold it at once
+//! (oracle.rs).
 
 use super::Invariant;
 use crate::clock::SECOND;
@@ -7,12 +8,12 @@ use crate::world::World;
 use systole_core::output::GroupChange;
 use systole_core::{Beat, ClaimState, Event, Generation};
 
-/// So long after the sleeper was heard, at the latest.
+/// The deadline of the announcement, from when the sleeper was heard.
 const ANNOUNCED_NS: u64 = SECOND;
 /// The reason of the core, in its sentence.
 const SILENCE: &str = "is silent on all links";
 
-/// Whose silence a group was taken for.
+/// A silent node from which a group was taken.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sleeper {
     node: usize,

@@ -78,7 +78,7 @@ impl World {
         }
         let answer = beat.hears.iter().find(|hears| hears.node == self.nodes[to].name);
         if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
-            // The life before goes on, whoever spoke of a newer one.
+            // The earlier life goes on, even if a message named a newer one.
             let goes_on = life < unstopped.life;
             if std::mem::replace(&mut unstopped.believed, true) && unstopped.begun || goes_on {
                 unstopped.groups.clear();
@@ -149,12 +149,13 @@ impl World {
             && !self.oracle.doubtful(index)
     }
 
-    /// It has run without a break for so long that whatever it had to look at anew is known.
+    /// It has run without a break long enough to have looked at everything again.
     fn has_been_awake(&self, index: usize) -> bool {
         let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         let node = &self.nodes[index];
         let since = node.away_at.max(node.uncabled_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
-        // Who had no carrier anywhere waits for a dead time, and a cable between two machines has none while one is off.
+        // A node that had no carrier anywhere waits for a dead time, and a cable between two machines has none while one
+        // is off.
         let rewired = |wire: &Wire| wire.broken_at.is_some_and(|at| at >= lately);
         !self.wires.iter().any(rewired)
             && since.is_none_or(|at| at < lately)

@@ -60,7 +60,8 @@ pub(crate) struct Watch {
     pub(super) moves: BTreeMap<u64, BTreeSet<usize>>,
     /// Groups whose coming here was refused, and nothing else can have brought it about since.
     pub(super) refused: BTreeSet<usize>,
-    /// What hands found running by a right of before, and until which moment of its clock that lasts.
+    /// What hands found running under an earlier right, and until which moment of its clock that
+    /// lasts.
     pub(crate) leftovers: BTreeMap<GroupId, u64>,
     /// Its own running time when a link last brought anything in the name of another node.
     pub(super) brought: BTreeMap<(usize, usize), u64>,

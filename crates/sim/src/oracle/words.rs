@@ -1,5 +1,5 @@
-//! What nodes say, held against the truth: who says that he holds nothing has let go, who says that he runs it does, and
-//! epochs order the holders. Not here: starts and holders themselves (oracle.rs).
+//! What nodes say, held against the truth: a node that claims nothing has let go, a node that claims to run a group runs
+//! it, and epochs order the holders. Not here: starts and holders themselves (oracle.rs).
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -168,7 +168,7 @@ impl World {
     fn judge_work(&mut self, index: usize, group: usize, claim: &Claim) {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
-        // What a daemon of before left is neither kept nor stopped while its right lasts and the others are asked.
+        // What an earlier daemon left is neither kept nor stopped while its right lasts and the others are asked.
         let asks = claim.state == ClaimState::Stopping && {
             let until = self.oracle.watches[index].leftovers.get(&claim.group);
             until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
@@ -215,7 +215,8 @@ impl World {
         self.oracle.watches[index].had.extend(held.into_iter().map(|group| (group, self.now)));
         let node = &self.nodes[index];
         let own = node.own_time(self.now);
-        // Of who speaks below what it said before, the judge believes no word, and knows no silence.
+        // If a node's numbers have gone backwards, the judge neither believes its messages nor knows
+        // its silence.
         let unheard = self.oracle.is_forgetful(other) && self.oracle.last_heard(index, other).is_none();
         if unheard || self.oracle.is_cloned(other, self.now) {
             return;
@@ -271,7 +272,8 @@ impl World {
         let Some(home) = self.plan.groups()[group].home().cloned() else { return };
         let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
         let settings = &self.nodes[index].settings;
-        // Who did not run while a node was away, and hears it go on in the same life, cannot know that it was.
+        // A node that was stalled during a peer's absence cannot know of it, if the peer goes on in the same
+        // life.
         let asleep = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
         if self.answers[home].lost_at.is_some_and(asleep) {
             return;

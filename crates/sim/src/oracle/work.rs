@@ -40,7 +40,8 @@ impl World {
             _ => None,
         };
         if matches!(job.kind, JobKind::Start | JobKind::Warm) && !hasty {
-            // It was let in for want of anybody better; who comes later changes nothing about that.
+            // It was let in because no node was better. A node that comes later does not change
+            // that.
             watch.failed.remove(&group);
         }
         match job.kind {
@@ -83,7 +84,8 @@ impl World {
     /// Has another node served a group, or could it have, ever since it failed on this one?
     fn is_another_better(&mut self, index: usize, group: usize, since: u64) -> bool {
         let id = self.plan.groups()[group].id;
-        // Whoever could have taken it for so long, and did not, has a reason that is not known here.
+        // A peer that could have taken it all this time, and did not, has a reason that is not known
+        // here.
         let had = self.oracle.watches[index].had.get(&id).copied().unwrap_or(self.nodes[index].booted_at);
         let hesitates = self.now.saturating_sub(had) >= PAUSE_NS;
         (0..self.nodes.len()).filter(|other| *other != index).any(|other| {
@@ -96,7 +98,8 @@ impl World {
             // Its newest word may be older than the truth.
             let newest = self.oracle.latest[index][other].beat.iter().flat_map(|beat| &beat.claims);
             let said_unfit = newest.filter(|claim| claim.group == id).any(|claim| claim.fitness != Fitness::Fit);
-            // While it could not run there either this node was let in for want of anybody better.
+            // While the group could not run there either, this node was let in because no node was
+            // better.
             let was_unfit = self.oracle.watches[index].barred.get(&(other, id)) >= Some(&since);
             let could = !hesitates && !was_unfit && self.could_take(index, other, id) == Some(true);
             // What it could not stop serves nobody.

@@ -6,15 +6,15 @@ use crate::plan::Plan;
 use crate::script::{Act, Misdeed, Step, Trouble, words};
 use systole_core::{Ask, Which};
 
-/// A machine with a power cut of known length is back after so long.
+/// The time after which a machine is back from a short power cut.
 const REBOOT_MS: u64 = 30_000;
 /// A service manager needs so long to start a daemon again.
 const RESTART_MS: u64 = 3000;
 /// Bad weather lasts so long.
 const WEATHER_MS: u64 = 60_000;
-/// So long after its verdict a cluster has answered a fault.
+/// The time from a verdict until the cluster has reacted to the fault.
 const ANSWERED_MS: u64 = 5000;
-/// So much longer than deadtime is a long standstill.
+/// A long standstill exceeds deadtime by this much.
 const BEYOND_MS: u64 = 15_000;
 
 /// What kind of thing it is; the protection level asks for that.
@@ -40,7 +40,7 @@ pub struct Incident {
     pub kind: Kind,
     /// Times from its beginning.
     pub acts: Vec<Step>,
-    /// It is over by itself after so long, in milliseconds; otherwise it lasts until it is mended.
+    /// The milliseconds after which it ends by itself. `None`: it lasts until it is mended.
     pub lasts_ms: Option<u64>,
 }
 

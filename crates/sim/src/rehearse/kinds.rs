@@ -7,7 +7,7 @@ use crate::plan::Plan;
 use std::collections::BTreeMap;
 use systole_core::GroupSettings;
 
-/// So many groups are all played themselves.
+/// Up to this number of groups, every group is played.
 const FEW: usize = 10;
 
 /// The groups of the files, and which of those on the stage speaks for each.
@@ -70,7 +70,7 @@ impl Stage {
         self.cast.keys.iter().map(String::as_str).zip(self.cast.speaker.iter().copied())
     }
 
-    /// Who serves a group of the files while nothing is wrong; nothing for one that is not there.
+    /// Where a configured group runs while nothing is wrong; `None` for an unknown group.
     pub fn owner_of(&self, key: &str) -> Option<Stands> {
         self.cast().find(|(known, _)| *known == key).map(|(_, group)| self.owner(group))
     }

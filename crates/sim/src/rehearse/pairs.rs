@@ -12,7 +12,7 @@ pub struct Pair {
     /// Places in the catalogue, in the order of that worst run.
     pub first: usize,
     pub second: usize,
-    /// So many milliseconds after the first one the second one came.
+    /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
     /// The worst course of any group, and the group.
     pub course: Course,
@@ -73,8 +73,7 @@ impl Stage {
         pairs
     }
 
-    /// The second of two comes so many milliseconds after the first: at once, while that is not noticed, when it has
-    /// been answered.
+    /// The gaps between two faults: at once, before the first is noticed, and after the cluster has reacted to it.
     pub fn gaps_ms(&self) -> [u64; 3] {
         let dead = u64::try_from(self.plan().timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
         [0, dead / 2, dead + 5000]

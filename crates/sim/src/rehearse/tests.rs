@@ -26,7 +26,8 @@ fn no_single_fault_of_the_tutorial_makes_two_masters() {
     let rows = stage.singles(stage.catalogue(), 2, |_, _| {});
     let level = Level::of(stage.plan(), &rows);
     assert_eq!((level.number, level.fault.as_deref()), (2, None), "{level:?}");
-    // Whoever is silent behind a dead switch or a router is of no use to anybody; else somebody serves.
+    // A node that is silent behind a dead switch or a router is of no use to anybody; else somebody
+    // serves.
     let dark: Vec<&str> = rows.iter().filter(|r| r.dark()).map(|r| r.incident.name.as_str()).collect();
     assert_eq!(dark, ["switch eth0"]);
     assert_eq!(stage.level_number(2), level.number, "the quick way says the same");

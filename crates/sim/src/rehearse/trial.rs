@@ -14,7 +14,7 @@ use systole_core::Ask;
 
 /// Runs of each single incident: it begins at different moments between two beats, and agents take different times.
 pub(crate) const DICE: u64 = 5;
-/// So long after the verdicts every move is over: one agent after the other, with what they usually take, and some.
+/// The time from the verdicts until every move is over: the usual times of the agents in a row, and a margin.
 const MOVED_NS: u64 = 8 * SECOND;
 /// The same where an agent hangs or fails, with its limit and the pause before a new start, and where a daemon is restarted in
 /// good order, which others wait for.
@@ -27,14 +27,14 @@ pub enum Stands {
     On(usize),
     /// Nobody serves it.
     Nowhere,
-    /// So many nodes have its address.
+    /// The number of nodes that have its address.
     Doubled(usize),
 }
 
 /// What became of one group in one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Course {
-    /// Who served it before.
+    /// Where it ran before.
     pub before: Stands,
     /// While everything that was broken was still broken.
     pub lasting: Stands,

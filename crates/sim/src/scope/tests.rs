@@ -5,7 +5,7 @@ use super::situation::What;
 use super::*;
 use systole_core::Failback;
 
-/// One case in so many.
+/// Every n-th case is run.
 const STRIDE: usize = 397;
 
 #[test]

@@ -33,8 +33,8 @@ pub(crate) fn gratuitous_arp(mac: [u8; 6], ip: Ipv4Addr, operation: u8) -> Vec<u
 /// it that this machine is about to take the address.
 pub(crate) const TAKES: [u8; 6] = *b"\x02SYSTO";
 
-/// "Who has `ip`?" `from` who has no address, 0.0.0.0, it says that somebody is about to take it (RFC 5227, 2.1.1); `takes` says so
-/// whoever asks.
+/// The ARP request for `ip`. With `from` 0.0.0.0 it says that the sender is about to take it (RFC 5227, 2.1.1); `takes` says that
+/// with any `from`.
 pub(crate) fn arp_question(mac: [u8; 6], from: Ipv4Addr, ip: Ipv4Addr, takes: bool) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     arp_head(&mut frame, mac, ARP_REQUEST);
@@ -74,8 +74,8 @@ pub(crate) fn advertisement(mac: [u8; 6], ip: Ipv6Addr, router: bool) -> Vec<u8>
     advertise(mac, ip, OVERRIDE | router_flag(router), (ALL_NODES_MAC, ALL_NODES))
 }
 
-/// Answers `asker`, a hardware and an IPv6 address, in place of who has `ip`: without the override flag, so that whoever knows
-/// the true owner goes on to (RFC 4861, 7.2.8).
+/// Answers `asker`, a hardware and an IPv6 address, as a proxy for the owner of `ip`. The override flag is not set, so a
+/// neighbour that knows the true owner keeps that entry (RFC 4861, 7.2.8).
 pub(crate) fn answer(mac: [u8; 6], ip: Ipv6Addr, router: bool, asker: ([u8; 6], Ipv6Addr)) -> Vec<u8> {
     if asker.1.is_unspecified() {
         return advertise(mac, ip, router_flag(router), (ALL_NODES_MAC, ALL_NODES));

@@ -35,7 +35,8 @@ pub struct AddressOn {
     pub tentative: bool,
     /// IPv6: the kernel found that another machine has it, and will not use it until it is added anew.
     pub dad_failed: bool,
-    /// The kernel made no route to its network with it (`noprefixroute`): whoever added it cares for that.
+    /// The kernel made no route to its network with it (`noprefixroute`): the program that added it
+    /// manages the route.
     pub routeless: bool,
     /// Seconds until the kernel takes it away by itself; nothing: it stays.
     pub valid_s: Option<u32>,

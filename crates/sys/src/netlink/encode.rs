@@ -38,12 +38,13 @@ pub(super) fn all_addresses() -> Vec<u8> {
     vec![0; 8]
 }
 
-/// A new one, which the kernel takes away by itself after so many seconds, or never.
+/// A new one, which the kernel takes away by itself after `lifetime_s` seconds, or never.
 pub(super) fn add(address: &Address, lifetime_s: Option<u32>) -> Body {
     Body { kind: NEW_ADDRESS, flags: F_EXCLUSIVE | F_CREATE, bytes: living(address, lifetime_s) }
 }
 
-/// The same address from now on for so many seconds. The kernel makes it anew where it is gone already.
+/// The same address from now on for `lifetime_s` seconds. The kernel makes it anew where it is gone
+/// already.
 pub(super) fn refresh(address: &Address, lifetime_s: u32) -> Body {
     Body { kind: NEW_ADDRESS, flags: F_REPLACE | F_CREATE, bytes: living(address, Some(lifetime_s)) }
 }

@@ -16,7 +16,7 @@ const REACHABLE: u16 = 0x02;
 const ANSWERED: u16 = REACHABLE | 0x04 | 0x08 | 0x10;
 
 impl Netlink {
-    /// Who has answered this machine on an interface and is not known to be gone; first those that did so lately.
+    /// The neighbours that have answered on an interface and are not known to be gone, the recent ones first.
     ///
     /// # Errors
     /// As the kernel says.

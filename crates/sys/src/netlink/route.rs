@@ -70,8 +70,8 @@ impl Netlink {
 }
 
 /// The kernel confirms a new IPv6 address, and some milliseconds later, in a work of its own, begins to take what arrives for
-/// it. Who heard of the address in between would knock in vain, and try again after a second. This route stands in for that
-/// long, and ends by itself.
+/// it. A client that heard of the address in between would knock in vain, and try again after a second. This route stands in
+/// for that long, and ends by itself.
 pub(super) fn until_the_kernels(ip: IpAddr, index: u32) -> Body {
     let mut bytes = local(ip, index, BRIEF);
     encode::attribute(&mut bytes, RTA_EXPIRES, &1_u32.to_ne_bytes());

@@ -163,7 +163,7 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
             }
             client.join().unwrap().unwrap();
         });
-        // Who looks for a duplicate hears of it too, and nobody hears of an address that only ends alike.
+        // A probe for duplicates hears of it too, and nobody hears of an address that only ends alike.
         let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
         let prober = right.run(|| Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), true).unwrap());
         wait_for(&nothing, || {

@@ -84,7 +84,8 @@ fn draft(directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
     Ok((path, file))
 }
 
-/// Who has the lock, in words; `None` when nobody has: its program has ended, and so has ours where nobody holds its flock.
+/// The owner of the lock, in words. `None` if its program has ended; a lock of ours counts as ended when nobody holds its
+/// flock.
 fn living_owner(path: &Path, line: &Path) -> io::Result<Option<String>> {
     let mut file = match File::open(path) {
         Ok(file) => file,
@@ -116,8 +117,8 @@ fn is_alive(pid: u32) -> bool {
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
 }
 
-/// Who else has the line open, of all that this process may see. A login that waits there locks nothing, and takes half of what
-/// arrives.
+/// The other processes that have the line open, as far as this process may see. A login that waits there locks nothing, and
+/// takes half of what arrives.
 pub fn users(line: &Path) -> Vec<String> {
     let device = fs::canonicalize(line).unwrap_or_else(|_| line.to_owned());
     let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -70,7 +70,7 @@ fn major(line: &impl AsFd) -> Option<u32> {
     rustix::fs::fstat(line).ok().map(|facts| rustix::fs::major(facts.st_rdev))
 }
 
-/// Whether the signal of a trusted line has fallen, for whoever has to ask.
+/// Polls whether the signal of a trusted line has fallen.
 pub(super) type Fallen = Box<dyn Fn(&OwnedFd) -> bool + Send>;
 
 /// The kernel hangs up every port of a mainboard. With USB adapters that is left to the driver, and some never do (cp210x), so their

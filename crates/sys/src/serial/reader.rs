@@ -97,8 +97,8 @@ impl Reader {
         }
     }
 
-    /// Whoever speaks has power: if the signal is up too, its fall will mean something. Asked here because some adapters take
-    /// a while to answer; known before the bytes are passed on.
+    /// A peer that speaks has power: if the signal is up too, its fall will mean something. Asked here because some adapters
+    /// take a while to answer; known before the bytes are passed on.
     fn look(&mut self) {
         if !self.powered.load(Ordering::Relaxed) && Instant::now() >= self.look_at {
             self.look_at = Instant::now() + LOOK_AGAIN;

@@ -212,7 +212,7 @@ fn a_lock_counts_while_its_process_has_the_line() {
     // The number of a program that has ended belongs to one that has nothing to do with the line.
     old_lock(&file, other.id());
     drop(open().unwrap());
-    // Whoever has just locked the line is about to open it.
+    // A process that has just locked the line is about to open it.
     fs::write(&file, format!("{:>10}\n", other.id())).unwrap();
     assert_eq!(open().unwrap_err().kind(), io::ErrorKind::ResourceBusy);
     // Ended, and nobody has asked how.

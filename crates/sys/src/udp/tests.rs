@@ -229,7 +229,7 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
         assert!(until(true), "nobody is there");
         let mut theirs = there(&right, || UdpLink::ucast("right", SocketAddrV4::new([10, 9, 0, 1].into(), PORT), PORT));
         assert!(until(false) && !refuses(), "the daemon is there");
-        // The socket that is bound to the device goes first, whoever was there before.
+        // The socket that is bound to the device goes first, even if another one is older.
         let held = there(&right, || OpenPort::hold(PORT, false));
         while theirs.receive(&mut [0; 10]).unwrap().is_some() {}
         heard(&ours, &mut theirs, b"beat");

@@ -22,7 +22,7 @@ fn is_listed(modules: &Path) -> bool {
         .any(|file| file.split('.').next() == Some(DRIVER))
 }
 
-/// Loads it, and waits for that. Its device is there afterwards, or what is missing is told by whoever opens that.
+/// Loads it, and waits for that. If the device is still missing afterwards, opening it reports why.
 pub fn load() {
     let mut command = Command::new("modprobe");
     let _ = command.arg(DRIVER).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();

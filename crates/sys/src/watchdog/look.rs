@@ -51,7 +51,7 @@ fn number(directory: &Path) -> Option<u64> {
     Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Who else has it open; only root can see that of all processes.
+/// Another process that has it open. Only root can see that of all processes.
 fn holder(processes: &Path, numbers: &[u64]) -> Option<Flaw> {
     let holds = |process: &PathBuf| {
         // Only of a device: a file of a dead file server would keep us waiting.

@@ -104,7 +104,7 @@ fn more_than_64_kib_is_refused_unread() {
 }
 
 proptest::proptest! {
-    /// Whoever holds the key can sign anything. What is taken has one spelling only.
+    /// A sender with the key can sign anything. What is taken has one spelling only.
     #[test]
     fn signed_nonsense_is_refused_or_comes_back_byte_for_byte(pieces in proptest::collection::vec(
         proptest::sample::select(vec![

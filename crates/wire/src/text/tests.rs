@@ -60,7 +60,7 @@ fn old_senders_append_one_nul_to_a_datagram() {
 }
 
 proptest::proptest! {
-    /// Whoever holds the key can sign anything. What is taken has one spelling only.
+    /// A sender with the key can sign anything. What is taken has one spelling only.
     #[test]
     fn signed_nonsense_is_refused_or_comes_back_byte_for_byte(pieces in proptest::collection::vec(
         proptest::sample::select(vec![

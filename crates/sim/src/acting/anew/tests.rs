@@ -1,4 +1,4 @@
-//! Whoever has the recordings makes two masters of lives that begin alike, and nothing of those that do not.
+//! An attacker with recordings can make two masters if two lives begin alike, and only then.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::clock::SECOND;
