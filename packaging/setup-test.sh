@@ -8,6 +8,8 @@ packages="apache2 bash iproute2 util-linux"
 case "${1:-}" in
 '')
     packages="$packages chromium chromium-driver curl dbus heartbeat nftables prometheus resource-agents systemd"
+    # Proxies before the page, and the font of a phone for its pictures.
+    packages="$packages caddy fonts-roboto-unhinted nginx"
     # Services that sites bring, and what they are watched by.
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
     ;;
@@ -60,14 +62,16 @@ put_back() {
 # then on. A service that was here before is not touched.
 is_here() { [ -e "/lib/systemd/system/$1.service" ]; }
 new=
-for service in apache2 corosync etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \
-    redis-server; do
+for service in apache2 caddy corosync etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \
+    nginx redis-server; do
     is_here "$service" || new="$new $service"
 done
 stay_off() {
     for service in $new; do
         is_here "$service" || continue
-        if update-rc.d "$service" disable; then
+        if [ ! -e "/etc/init.d/$service" ] && systemctl --quiet disable "$service"; then
+            echo "setup: $service is installed and does not start at boot; if you want that: systemctl enable $service"
+        elif update-rc.d "$service" disable; then
             echo "setup: $service is installed and does not start at boot; if you want that: update-rc.d $service enable"
         else
             echo "setup: $service will start at boot; to prevent it: update-rc.d $service disable" >&2
