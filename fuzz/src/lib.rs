@@ -12,29 +12,10 @@ pub mod serial;
 // Parts of the program, which is no library, as they are.
 #[path = "../../crates/systole/src/bridge.rs"]
 pub mod bridge;
-#[path = "../../crates/systole/src/hands/notices/delivered.rs"]
-pub mod delivered;
-#[path = "../../crates/systole/src/hands/history/entry.rs"]
-pub mod entry;
-#[path = "../../crates/systole/src/hands/found/finding.rs"]
-pub mod finding;
-#[path = "../../crates/systole/src/hands/lines.rs"]
-pub mod framing;
-#[path = "../../crates/systole/src/hands/control/protocol.rs"]
+#[path = "../../crates/systole/src/protocol/mod.rs"]
 pub mod protocol;
-#[path = "../../crates/systole/src/hands/decisions/record.rs"]
-pub mod record;
 #[path = "../../crates/systole/src/ctl/check/render.rs"]
 pub mod render;
-#[path = "../../crates/systole/src/hands/decisions/tally.rs"]
-pub mod tally;
-
-/// Where `protocol` looks for it.
-pub mod hands {
-    pub use crate::{
-        delivered as notices, entry as history, finding as found, protocol as control, record as decisions,
-    };
-}
 
 use std::fmt::{self, Write};
 use std::path::Path;

@@ -3,8 +3,9 @@
 //! Not here: what the core makes of the values (core, and `control` for questions).
 
 use crate::bridge::{LINE_MAX, ToHands, take_lines};
+use crate::protocol::lines as framing;
 use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Wanted, understand};
-use crate::{core, framing, pieces};
+use crate::{core, pieces};
 use serde::{Serialize, de::DeserializeOwned};
 use std::fmt::Debug;
 use std::pin::pin;

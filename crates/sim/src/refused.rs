@@ -1,5 +1,5 @@
 //! What heart makes of frames that it refuses: whose they seem to be, and whether they come from where that node is known
-//! to be. As the program does it (heart/senders.rs); a machine of the simulator is a place of its own.
+//! to be. As the program does it (media/senders.rs); a machine of the simulator is a place of its own.
 //! Not here: the decoder, what the core makes of it.
 
 use crate::clock::MS;

@@ -1,4 +1,4 @@
-//! A serial line as the product uses it (heart/serial_line.rs): slow, and a newer beat takes the place of one that still waits.
+//! A serial line as the product uses it (media/serial_line.rs): slow, and a newer beat takes the place of one that still waits.
 //! Not here: cut cables, lost and damaged bytes (network.rs).
 
 use crate::clock::{MS, SECOND};

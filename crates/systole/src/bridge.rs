@@ -1,7 +1,7 @@
 //! What crosses the socket between heart and hands: one JSON line a message, both ways.
 //! Here are the types, their encoding and heart's framing; not the sockets, not what is done with them.
 
-use crate::hands::found::Finding;
+use crate::protocol::Finding;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -9,12 +9,25 @@ use std::process::ExitCode;
 #[macro_use]
 mod say;
 
-mod bridge;
+// The commands start heart and hands. These two know neither the commands nor each other.
 mod ctl;
 mod hands;
 mod heart;
+
+// The common floor, which knows none of the three.
+mod bridge;
+mod exit;
+mod files;
+mod machine;
+mod media;
 mod paths;
+mod protocol;
+#[cfg(test)]
+mod samples;
 mod state;
+mod text;
+mod time;
+mod verdict;
 
 /// As `packaging/version.sh` says it, which whoever builds a package or an installation hands to the compiler.
 const VERSION: &str = match option_env!("SYSTOLE_VERSION") {

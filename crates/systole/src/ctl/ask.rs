@@ -2,9 +2,9 @@
 //! Not here: what the words mean for the groups (systole-core).
 
 use super::client::{self, ClientError};
-use super::exit;
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::text::clean;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! What a restart of the daemon does to that which runs, said before it: the lines of haresources by which it runs, and those
 //! that the next daemon will read. Not here: what differs (systole-config), doing it (hands).
 
-use super::surroundings;
 use crate::hands::executor::lines;
+use crate::machine::surroundings;
 use crate::paths::Paths;
 use crate::state::accepted;
 use systole_config::{Changes, Group, Resource, Severity};

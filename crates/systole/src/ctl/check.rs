@@ -10,7 +10,7 @@ pub use render::render;
 
 use super::output;
 use crate::ctl::rehearse::level;
-use crate::ctl::surroundings;
+use crate::machine::surroundings;
 use crate::paths::Paths;
 use annotate_snippets::Renderer;
 use clap::{Args, ValueEnum};

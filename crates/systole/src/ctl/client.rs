@@ -1,8 +1,8 @@
 //! The client of the control socket: one question, one answer.
 //! Not here: what is asked, how the answer is shown.
 
-use crate::hands::control::{Compare, Explain, Question, Reply, Told, Want, Wish};
 use crate::paths::Paths;
+use crate::protocol::{Compare, Explain, Question, Reply, Told, Want, Wish};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
 use serde::Serialize;

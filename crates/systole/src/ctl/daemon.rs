@@ -1,19 +1,16 @@
 //! `systoled`: options, the three files, then heart.
 //! Not here: by which files it starts (files), what heart does.
 
-pub mod files;
-
 use crate::ctl::check;
+use crate::files::{self, Files, Looked};
 use crate::heart;
 use crate::paths::Paths;
 use clap::{Args, CommandFactory, Parser, ValueEnum};
-use files::{Files, Looked};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
-use systole_config::{AuthKeys, LogTarget, Method, Severity};
+use systole_config::{LogTarget, Severity};
 use systole_sys::notify::{Notice, Notifier};
 use systole_sys::watchdog;
-use systole_wire::Keys;
 
 /// Heartbeat's exit status for a configuration it cannot start with.
 const BAD_CONFIGURATION: u8 = 6;
@@ -110,19 +107,4 @@ fn passed_over(paths: &Paths) -> Option<ExitCode> {
     // To systemd whoever ends before it was ready has failed.
     manager.say(&[Notice::Status(&why), Notice::Ready]).ok()?;
     Some(ExitCode::from(NO_FILES))
-}
-
-/// The keys as the wire needs them.
-///
-/// # Errors
-/// A sentence without any secret in it.
-pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, String> {
-    let method = |m: Method| match m {
-        Method::Crc => systole_wire::Method::Crc,
-        Method::Md5 => systole_wire::Method::Md5,
-        Method::Sha1 => systole_wire::Method::Sha1,
-    };
-    let keys = authkeys.keys.iter().map(|k| (k.index, method(k.method), k.secret().to_vec()));
-    let keys = Keys::new(authkeys.active, keys);
-    authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index)).map_err(|e| e.to_string())
 }

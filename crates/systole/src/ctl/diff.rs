@@ -2,12 +2,12 @@
 //! Not here: asking the other nodes (hands, comparing.rs), which lines those are (systole-config, common.rs).
 
 use super::client;
-use super::exit;
 use super::output;
-use crate::hands::comparing::{Compared, Told};
-use crate::hands::control::{Reply, Told as Answered};
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::OfNode as Told;
+use crate::protocol::{Compared, Reply, Told as Answered};
+use crate::text::clean;
 use clap::Args;
 use std::fmt::Write as _;
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! The directories of this machine's daemon, for commands that name none: as the one that runs was told, or as its unit tells the
 //! next one. Not here: where the files lie when nobody was told anything (paths.rs).
 
-use super::running;
+use crate::machine::running;
 use crate::paths::{Paths, RUN_DIR, STATE_DIR};
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -4,13 +4,13 @@
 mod steps;
 
 use super::client;
-use super::exit;
 use super::status::Seen;
-use crate::hands::control::{Reply, meant};
+use crate::exit;
 use crate::hands::drill::Book;
-use crate::hands::log::clean;
 use crate::hands::notices;
 use crate::paths::Paths;
+use crate::protocol::{Reply, meant};
+use crate::text::clean;
 use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;

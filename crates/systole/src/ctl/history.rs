@@ -6,11 +6,11 @@ mod order;
 mod tests;
 
 use super::client;
-use super::exit;
 use super::output;
-use crate::hands::control::{Reply, StoryOf, Told, Want};
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::{Reply, StoryOf, Told, Want};
+use crate::text::clean;
 use clap::Args;
 use order::Line;
 use serde_json::json;

@@ -3,16 +3,16 @@
 
 use super::ask::outcome;
 use super::client;
-use super::exit;
-use super::status::span;
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::text::clean;
+use crate::time::{clock, span};
+use crate::verdict::maintenance::sentence;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::status::MaintenanceStatus;
 use systole_core::{Answer, Ask, Status};
-use systole_sys::localtime::local_time;
 use systole_sys::wait::wall_ms;
 
 /// The other nodes have two seconds to confirm it.
@@ -99,28 +99,6 @@ fn told(maintenance: Option<&MaintenanceStatus>) -> String {
         return "there is no maintenance; to begin one: systole maintenance on --for 1h".into();
     };
     format!("{}\nit ends by itself in {}", sentence(maintenance), span(maintenance.left_ms))
-}
-
-/// For everybody who shows a status. With a time of day, so that it is the same sentence in the next moment.
-pub fn sentence(maintenance: &MaintenanceStatus) -> String {
-    let MaintenanceStatus { left_ms, groups, why, unaware } = maintenance;
-    let of = if groups.is_empty() { String::new() } else { format!(" of {}", groups.join(", ")) };
-    let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
-    let names: Vec<&str> = unaware.iter().map(|node| node.as_str()).collect();
-    let but = if names.is_empty() { String::new() } else { format!("; but {} does not heed it", names.join(" and ")) };
-    format!(
-        "maintenance{of} until {}{why}: nothing is restarted, moved or taken over{but}; to end it: systole maintenance off",
-        clock(wall_ms(), *left_ms)
-    )
-}
-
-/// `14:30`, with the day where it is another one.
-fn clock(now_ms: u64, left_ms: u64) -> String {
-    let time = |ms: u64| local_time(i64::try_from(ms / 1000).unwrap_or_default());
-    // To the nearest minute.
-    let (now, end) = (time(now_ms), time(now_ms.saturating_add(left_ms).saturating_add(30_000)));
-    let day = if (now.month, now.day) == (end.month, end.day) { "" } else { "tomorrow " };
-    format!("{day}{:02}:{:02}", end.hour, end.minute)
 }
 
 /// A time as people write it: `90m`, `1h30m`, `1 h`, `1.5h`, and seconds where no unit stands.

@@ -4,7 +4,6 @@
 pub mod check;
 pub mod compat;
 pub mod daemon;
-pub mod surroundings;
 
 mod ask;
 mod changes;
@@ -15,21 +14,17 @@ mod demo;
 mod diff;
 mod directories;
 mod drill;
-mod exit;
 mod history;
-pub mod keys;
 mod maintenance;
 mod output;
 mod rehearse;
 mod restart;
-pub mod running;
-#[cfg(test)]
-pub mod samples;
 pub mod status;
 mod top;
 mod web;
 mod why;
 
+use crate::files::keys;
 use crate::hands;
 use crate::paths::Paths;
 use clap::{Parser, Subcommand};

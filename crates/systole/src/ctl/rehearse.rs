@@ -13,7 +13,7 @@ mod tests;
 
 use super::output;
 use crate::ctl::check::render;
-use crate::ctl::surroundings;
+use crate::machine::surroundings;
 use crate::paths::Paths;
 use clap::{Args, ValueEnum};
 use std::cell::Cell;

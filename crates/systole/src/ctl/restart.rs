@@ -2,9 +2,13 @@
 //! Not here: what differs (changes.rs), what the other nodes are told (systole-core), what is done about it (hands).
 
 use super::ask::outcome;
-use super::{changes, client, directories, exit, running};
-use crate::hands::control::Want;
+use super::changes;
+use super::client;
+use super::directories;
+use crate::exit;
+use crate::machine::running;
 use crate::paths::Paths;
+use crate::protocol::Want;
 use clap::Args;
 use std::path::Path;
 use std::process::ExitCode;

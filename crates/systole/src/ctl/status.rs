@@ -6,24 +6,22 @@ mod page;
 mod seen;
 #[cfg(test)]
 mod tests;
-mod verdict;
-mod wire;
 
 use super::client::{self, ClientError};
-use super::exit;
 use super::output;
-use crate::hands::control::Reply;
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::Reply;
+use crate::text::clean;
+use crate::verdict::worst;
 use clap::Args;
 pub use leisure::run as derive_level;
-pub use page::{limit_words, span};
-pub use seen::{Seen, troubles};
+pub use page::limit_words;
+pub use seen::Seen;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::{Answer, Ask};
-pub use verdict::{about, worst};
 
 /// Hands gives up on heart after 2 s; this covers hands itself.
 const WITHIN: Duration = Duration::from_secs(5);

@@ -2,11 +2,11 @@
 //! Not here: what the page shows (status).
 
 use super::client;
-use super::exit;
 use super::status::{self, Seen};
-use crate::hands::control::Reply;
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::Reply;
+use crate::text::clean;
 use clap::Args;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};

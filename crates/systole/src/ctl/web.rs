@@ -9,7 +9,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use super::exit;
+use crate::exit;
 use crate::hands::page;
 use crate::paths::Paths;
 use access::Access;

@@ -6,13 +6,13 @@ mod telling;
 mod tests;
 
 use super::client;
-use super::exit;
-use super::maintenance::sentence;
 use super::output;
-use crate::hands::control::{Reply, Service, Told, meant};
-use crate::hands::decisions::{Mark, OfGroup, Record};
-use crate::hands::log::clean;
+use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::decision::{Mark, OfGroup, Record};
+use crate::protocol::{Reply, Service, Told, meant};
+use crate::text::clean;
+use crate::verdict::maintenance::sentence;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -101,7 +101,7 @@ fn object(group: &GroupStatus, known: Option<&OfGroup>) -> Value {
 fn decision(record: &Record) -> Value {
     let stages = record.in_order();
     let first = stages.first().map_or(0, |stage| stage.at_ns);
-    let stage = |stage: &&crate::hands::decisions::Stage| {
+    let stage = |stage: &&crate::protocol::decision::Stage| {
         json!({
             "stage": stage.mark,
             "of": stage.of,

@@ -1,11 +1,22 @@
 //! The questions that are under way between the control socket and heart, and the last status that heart gave.
 //! Not here: sockets.
 
-use super::control::{Known, Request};
 use std::collections::BTreeMap;
 use std::time::Instant;
-use systole_core::{Answer, Ask, AskId};
+use systole_core::{Answer, Ask, AskId, Status};
 use tokio::sync::{oneshot, watch};
+
+/// A question on its way to the main loop.
+#[derive(Debug)]
+pub struct Request {
+    pub ask: Ask,
+    /// For the log.
+    pub who: String,
+    pub reply: oneshot::Sender<Answer>,
+}
+
+/// The last status of heart and when it came.
+pub type Known = Option<(Instant, Box<Status>)>;
 
 /// Acts that may wait for heart at once; one for each connection, and some whose asker went away.
 const ACTS: usize = 128;

@@ -3,8 +3,8 @@
 //! Not here: passing the messages on (heart, beating/relaying.rs), comparing and showing (ctl/diff.rs, ctl/history.rs).
 
 use crate::bridge::ToHeart;
-pub use crate::hands::control::{Compared, OfNode as Told, StoryOf};
 use crate::hands::history::History;
+use crate::protocol::{Compared, OfNode as Told, StoryOf};
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher as _;

@@ -3,35 +3,33 @@
 //! nor the answers (heart gives them).
 
 mod connection;
-mod protocol;
 mod socket;
 #[cfg(test)]
 mod tests;
 
+use super::asks::{Known, Request};
 use super::comparing::Comparing;
 use super::decisions::Decisions;
-use super::found::{Finding, Picture};
+use super::found::Picture;
 use super::keys::Proves;
 use super::level::Leveller;
 use super::notices::Ways;
 use super::page::Serving;
 use super::work::Report;
 use crate::bridge::Level;
+use crate::protocol::Finding;
+use crate::protocol::Reply;
 use connection::Desk;
-pub use protocol::{
-    Compare, Compared, Explain, Fixed, LostRoute, NOT_WATCHED, OfNode, ProtectionLevel, Question, Reply, Rival,
-    Service, ServiceState, StoryOf, Told, Want, Wish, meant,
-};
 pub use socket::open_for;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, NodeName, Status};
+use std::time::Duration;
+use systole_core::{Answer, NodeName};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, watch};
 
 /// Connections at once; the next one is told so and closed.
 const CONNECTIONS: usize = 64;
@@ -39,18 +37,6 @@ const CONNECTIONS: usize = 64;
 pub const READERS: &str = "haclient";
 /// Between two tries to open the socket.
 const AGAIN: Duration = Duration::from_secs(5);
-
-/// A question on its way to the main loop.
-#[derive(Debug)]
-pub struct Request {
-    pub ask: Ask,
-    /// For the log.
-    pub who: String,
-    pub reply: oneshot::Sender<Answer>,
-}
-
-/// The last status of heart and when it came.
-pub type Known = Option<(Instant, Box<Status>)>;
 
 /// What hands itself knows and tells with each status of heart.
 #[derive(Debug, Clone)]

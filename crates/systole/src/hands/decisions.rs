@@ -2,14 +2,11 @@
 //! to the first good answer. Not here: the decisions (core), measuring (executor, heart), showing them (ctl/why.rs).
 
 mod keep;
-mod record;
-mod tally;
 #[cfg(test)]
 mod tests;
 
-pub use record::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
-pub use tally::Tally;
-
+use crate::protocol::Tally;
+use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

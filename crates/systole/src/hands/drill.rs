@@ -1,7 +1,7 @@
 //! The way back of `systole drill`: written down before each step, and gone again when everything is as it was. A drill that was
 //! killed halfway is put right by whoever starts next, the command or this daemon. Not here: the drill itself (ctl/drill).
 
-use super::control::Request;
+use super::asks::Request;
 use super::work::Report;
 use crate::bridge::Level;
 use rustix::fs::{FlockOperation, flock};

@@ -2,12 +2,12 @@
 //! otherwise found by the next start: after a power cut, at night.
 //! Not here: what a line means (systole-config), keeping the accepted files (crate::state), by which of them a daemon starts (ctl/daemon).
 
-use super::found::{FILES, Finding};
 use super::tick;
 use super::work::Report;
 use crate::bridge::Begin;
-use crate::ctl::daemon::files;
+use crate::files;
 use crate::paths::Paths;
+use crate::protocol::{FILES, Finding};
 use crate::state::accepted;
 use std::time::{Duration, SystemTime};
 use systole_config::{Edited, FileKind, SourceFile, Sources, edited, read_authkeys};

@@ -3,10 +3,10 @@
 
 use super::agent::environment;
 use super::agent::process::{Call, Turn, exit_words};
-use super::listening;
-use super::log::clean;
 use super::watching::{answer, status};
 use super::work::Report;
+use crate::machine::listening;
+use crate::text::clean;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;

@@ -1,15 +1,10 @@
 //! What is amiss on this node and lasts, as far as hands knows it: one picture, from which `status`, the page, the figures and
 //! notices tell it. To add something, send [`Report::Found`](super::work::Report) where it arises, and `Report::Mended` when it is
 //! well again; heart has `Hands::found`. Log and history hear it too.
-//! Not here: what follows from heart's own picture (ctl/status/verdict).
-
-mod finding;
+//! Not here: what follows from heart's own picture (verdict.rs).
 
 use super::services::Noted;
-pub use finding::{Finding, Found};
-
-/// What findings about ha.cf, haresources and authkeys are about.
-pub const FILES: &str = "the files of this node";
+use crate::protocol::{Finding, Found};
 
 /// All of it as it is kept.
 #[derive(Debug, Clone, Default)]

@@ -2,17 +2,14 @@
 //! the others: that orders the events of several nodes, whatever their clocks say.
 //! Not here: asking the others for theirs (comparing), the order (ctl/history).
 
-mod entry;
-
-pub use entry::{Entry, Story};
-
 use super::asides::{Aside, Others};
 use super::keeping::Keeping;
-use super::log::clean;
 use super::news::{Fact, Words};
 use super::work::Report;
 use crate::bridge::{Begin, ToHeart};
+use crate::protocol::{Entry, Story};
 use crate::state::{Directory, Found, Store, Writer};
+use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

@@ -2,16 +2,17 @@
 //! and what is settled on the spot (log, generation, answers).
 //! Not here: the order of a life (mod.rs), the work itself.
 
+use super::PATIENCE;
 use super::asides::Aside;
-use super::asks::Asks;
+use super::asks::{Asks, Request};
 use super::comparing::Comparing;
-use super::control::Request;
 use super::decisions::Decisions;
-use super::found::{Finding, Picture};
+use super::found::Picture;
 use super::history::History;
 use super::hooks::Hooks;
 use super::keys::Proves;
-use super::log::{Log, clean};
+use super::log::Log;
+use super::memory::Memory;
 use super::native::neighbours::Neighbours;
 use super::news::Fact;
 use super::notices::Notices;
@@ -19,9 +20,10 @@ use super::pauses::Pauses;
 use super::record::Record;
 use super::silences::Silences;
 use super::work::Report;
-use super::{PATIENCE, lines, memory::Memory};
 use crate::bridge::{self, Errand, LINE_MAX, Level, ToHands, ToHeart};
+use crate::protocol::{Finding, lines};
 use crate::state::peers::Heard;
+use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
 //! One file of the state directory that is written anew whenever its text has changed, in a thread of its own: nobody waits for
 //! the disk, and of several texts only the newest counts. Not here: what stands in it.
 
-use super::found::Finding;
 use super::memory;
 use super::work::Report;
+use crate::protocol::Finding;
 use crate::state::{Directory, Disk, Store};
 use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};

@@ -5,11 +5,11 @@
 //! they bear the life and the numbers of the heart that died, and the next one begins a new life.
 
 use crate::bridge::Begin;
-use crate::ctl::keys;
+use crate::files::keys;
 use crate::hands::asides::Aside;
-use crate::heart::background::Bell;
-use crate::heart::media::Media;
-use crate::heart::serial_line::Weight;
+use crate::media::Media;
+use crate::media::background::Bell;
+use crate::media::serial_line::Weight;
 use rustix::fs::{FlockOperation, flock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -2,7 +2,7 @@
 //! process of its own, while somebody asks. Not here: deriving it (ctl/rehearse/level).
 
 use crate::bridge::Begin;
-pub use crate::hands::control::ProtectionLevel;
+use crate::protocol::ProtectionLevel;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -15,8 +15,9 @@ mod terminal;
 mod tests;
 
 use crate::bridge::{Begin, Level};
+use crate::text::clean;
 use limit::Limit;
-pub use line::{Line, clean};
+pub use line::Line;
 use outlet::{Outlet, Warn};
 use std::path::Path;
 use std::sync::Arc;

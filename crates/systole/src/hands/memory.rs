@@ -1,9 +1,9 @@
 //! Keeps generation, identity and the peers' numbers on disk without making anybody wait for the disk.
 //! Not here: the files and how they are written (crate::state).
 
-use super::found::Finding;
 use super::work::Report;
 use crate::bridge::{Begin, Level};
+use crate::protocol::Finding;
 use crate::state::peers::Heard;
 use crate::state::{self, Directory, Disk, Kept, Store, Writer};
 use std::path::PathBuf;

@@ -23,8 +23,6 @@ mod keeping;
 pub mod keys;
 mod last_words;
 pub mod level;
-mod lines;
-pub mod listening;
 mod lock;
 mod memory;
 pub mod news;
@@ -34,16 +32,16 @@ mod record;
 mod services;
 mod shutdown;
 mod silences;
-mod tick;
-pub use silences::FILE as SILENCES;
 #[cfg(test)]
 pub mod testing;
 #[cfg(test)]
 pub(crate) mod tests;
+mod tick;
 mod watching;
 mod work;
 
 use crate::bridge::{Begin, Level, ToHands, ToHeart};
+use crate::protocol::lines;
 use anyhow::{Context, bail};
 use inbox::{Inbox, Next};
 use std::collections::VecDeque;
@@ -290,7 +288,7 @@ fn sit_down(
     writing: tokio::net::unix::OwnedWriteHalf,
     reports: mpsc::UnboundedReceiver<Report>,
     reporter: &mpsc::UnboundedSender<Report>,
-) -> anyhow::Result<(Inbox, mpsc::Sender<control::Request>, watch::Receiver<control::Known>)> {
+) -> anyhow::Result<(Inbox, mpsc::Sender<asks::Request>, watch::Receiver<asks::Known>)> {
     let (to_heart, messages) = mpsc::unbounded_channel();
     tokio::spawn(inbox::write(writing, messages));
     let (asker, requests) = mpsc::channel(REQUESTS);

@@ -1,8 +1,8 @@
 //! What has happened, in a sentence for people who know their services and not this program: for notices and the history.
 //! Not here: the log, whose words people grep for (log/sentences).
 
-use super::found::Finding;
-use crate::ctl::status::span;
+use crate::protocol::Finding;
+use crate::time::span;
 use std::collections::BTreeMap;
 use systole_config::Configuration;
 use systole_core::output::{GroupChange, MaintenanceStep};

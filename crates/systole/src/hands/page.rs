@@ -4,9 +4,9 @@
 use super::agent::systemd::{Bus, Unit};
 use super::agent::{Action, Failure, Limits};
 use super::control::{READERS, open_for};
-use super::found::Finding;
 use super::work::Report;
 use crate::bridge::{Begin, Level};
+use crate::protocol::Finding;
 use std::io::{self, ErrorKind, Write as _};
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;

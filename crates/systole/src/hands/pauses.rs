@@ -4,7 +4,7 @@
 use super::keeping::Keeping;
 use super::work::Report;
 use crate::bridge::{Begin, Level};
-use crate::ctl::running;
+use crate::machine::running;
 use crate::state::{Directory, Found, Store, Writer, pauses};
 use std::path::Path;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Writes the recording of this node to files in one directory; the newest are kept.
 //! Not here: what is in them (systole-core, record.rs), and when a new one begins (heart).
 
-use super::found::Finding;
 use super::work::Report;
 use crate::bridge::Level;
+use crate::protocol::Finding;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};

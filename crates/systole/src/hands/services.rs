@@ -1,8 +1,8 @@
 //! What people should know of single services at this moment: what takes long, what is not watched, what is not as it should be.
 //! Not here: finding it out (executor, watching), showing it (ctl/status).
 
-use super::control::{Service, ServiceState};
 use super::work::Report;
+use crate::protocol::{Service, ServiceState};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

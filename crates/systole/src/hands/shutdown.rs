@@ -5,7 +5,7 @@
 //! No order between units does the same. Were our unit ordered after the services it runs, then each script that calls
 //! `systemctl stop` would wait for our own end, and we for the script (decisions/0026).
 
-use super::control::Request;
+use super::asks::Request;
 use rustix::io::FdFlags;
 use std::future::poll_fn;
 use std::pin::Pin;

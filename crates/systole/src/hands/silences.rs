@@ -4,13 +4,11 @@
 use super::keeping::Keeping;
 use super::work::Report;
 use crate::bridge::Begin;
+use crate::state::silences::FILE;
 use crate::state::{Directory, Found, Store, Writer, silences};
 use silences::{Book, today};
 use systole_core::{Input, NodeName, Observed};
 use tokio::sync::mpsc::UnboundedSender;
-
-/// The file.
-pub const FILE: &str = "silences";
 
 /// What is known, and the way to the disk.
 #[derive(Debug)]

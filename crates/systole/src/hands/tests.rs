@@ -6,7 +6,7 @@ mod dying;
 use super::live;
 use super::work::{Report, Work};
 use crate::bridge::{Begin, Errand, Level, ToHands, ToHeart};
-use crate::ctl::samples::status;
+use crate::samples::status;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

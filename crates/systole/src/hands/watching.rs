@@ -9,10 +9,10 @@ pub use question::{Question, answer, status};
 
 use super::agent::process::{BURIAL, Turn};
 use super::agent::{Agent, Patience, State};
-use super::decisions::Stage;
 use super::executor::Runner;
 use super::services::What;
 use crate::bridge::Level;
+use crate::protocol::decision::Stage;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

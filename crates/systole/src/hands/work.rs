@@ -1,11 +1,10 @@
 //! What the main loop needs of whoever runs the resources; a trait so that the loop can be tested by a script.
 //! Not here: how a resource is run (executor).
 
-use super::decisions::Stage;
-use super::found::Finding;
-use super::native::address::{Fixed, LostRoute, Rival};
 use super::services::Noted;
 use crate::bridge::{Errand, Level};
+use crate::protocol::decision::Stage;
+use crate::protocol::{Finding, Fixed, LostRoute, Rival};
 use std::time::Duration;
 use systole_core::{Condition, Event, GroupId, Input};
 

@@ -2,7 +2,7 @@
 //! Not here: the work (crate::hands). Nothing here ever waits for the child.
 
 use crate::bridge::{self, Begin, LINE_MAX, Level, ToHands, ToHeart, take_lines};
-use crate::hands::found::Finding;
+use crate::protocol::Finding;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;

@@ -1,7 +1,7 @@
 //! The interfaces of this machine as the kernel's events tell of them: who has which name, and who has a carrier.
 //! Not here: hearing the events, what follows from them.
 
-use super::background::{Background, Bell};
+use crate::media::background::{Background, Bell};
 use std::collections::BTreeMap;
 use systole_sys::netlink::{Interface, Netlink};
 

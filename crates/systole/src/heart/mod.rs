@@ -1,25 +1,19 @@
 //! heart: the process that beats. It starts here, and everything that may be slow happens before it becomes real-time.
 //! Not here, and in no module below: resources, names of services, mail, logs; those are hands'.
 
-pub(crate) mod background;
 mod beating;
 mod hands;
 mod identity;
 mod links;
 mod load;
-/// Hands needs it once: for the last words.
-pub(crate) mod media;
 mod pings;
 mod recorder;
 mod rejects;
-pub(crate) mod resolve;
-mod senders;
-pub(crate) mod serial_line;
 mod watchdog;
 
 use crate::bridge::{Begin, Level};
-use crate::hands::found::{FILES, Finding};
 use crate::paths::Paths;
+use crate::protocol::{FILES, Finding};
 use crate::state::accepted;
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! Pings of hosts outside the cluster (`ping`, `ping_group`): sent with each beat, one socket.
 //! Not here: when a silent host is dead, and what follows (the core). Sending may fail: silence is the message.
 
-use super::resolve::Resolving;
+use crate::media::resolve::Resolving;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, BorrowedFd};

@@ -2,7 +2,7 @@
 //! Not here: files; hands writes them (hands/record.rs).
 
 use super::hands::Hands;
-use crate::hands::found::Finding;
+use crate::protocol::Finding;
 use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
 use systole_core::{Cluster, Identity, Input, Moment, Output, Settings};
 use systole_sys::wait;

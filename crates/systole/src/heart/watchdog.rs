@@ -4,7 +4,7 @@
 
 use super::hands::Hands;
 use crate::bridge::Level;
-use crate::hands::found::Finding;
+use crate::protocol::Finding;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

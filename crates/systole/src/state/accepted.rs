@@ -1,6 +1,6 @@
 //! The files by which the daemon runs, as it accepted them: whoever spoils one later finds the good one here, and so does the next
 //! daemon. Only root may read the copy of authkeys, as the file itself.
-//! Not here: whether a file is good (systole-config), by which a daemon starts (ctl/daemon/files.rs).
+//! Not here: whether a file is good (systole-config), by which a daemon starts (files.rs).
 
 use super::{Directory, Found, Store, Writer};
 use std::path::{Path, PathBuf};

@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use systole_core::{NodeName, Observed};
 use systole_sys::wait;
 
+/// The file.
+pub const FILE: &str = "silences";
+
 /// Days since 1970.
 pub type Day = u64;
 /// What was observed, by node and day.

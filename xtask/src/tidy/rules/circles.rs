@@ -1,39 +1,54 @@
-//! How many files of the core import each other in a circle, whichever way round.
-//! Not here: the crates, which have an order (arrows.rs).
+//! How many rooms of a crate import each other in a circle. A room is a module with all that lies below it.
+//! Not here: the order of the crates (arrows.rs), and that of heart, hands and commands (walls.rs).
 
 #[cfg(test)]
 mod tests;
 
+use super::walls::WINGS;
 use crate::tidy::finding::Finding;
 use crate::tidy::source::Source;
 use crate::tidy::tree::Tree;
 use std::collections::{BTreeMap, BTreeSet};
 
-const CORE: &str = "crates/core/src/";
-/// A rule and the types that it is made of may know each other.
-const MOST: usize = 3;
+/// The core is held tighter: each file is a room, and only a rule and its types may know each other.
+const CORE: &str = "crates/core";
 
 /// Files by their module, `peer::life` for example.
 type Modules<'a> = BTreeMap<String, &'a Source>;
+/// For each room, the rooms that it imports.
+type Arrows = BTreeMap<String, BTreeSet<String>>;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
-    let shipped = tree.rust().filter(|(_, source)| source.shipped().next().is_some());
-    let core = shipped.filter_map(|(file, source)| {
-        let module = file.path.strip_prefix(CORE)?.strip_suffix(".rs")?.replace('/', "::");
-        Some((if module == "lib" { String::new() } else { module }, source))
-    });
-    let modules: Modules<'_> = core.collect();
-    let reached: BTreeMap<&String, BTreeSet<String>> =
-        modules.keys().map(|module| (module, reached_from(module, &modules))).collect();
+    let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
+    for (file, source) in tree.rust().filter(|(_, source)| source.shipped().next().is_some()) {
+        let Some((name, path)) = file.path.split_once("/src/") else { continue };
+        let module = path.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+        crates.entry(name).or_default().insert(if module == "lib" { String::new() } else { module }, source);
+    }
+    crates.iter().flat_map(|(name, modules)| of_crate(name, modules)).collect()
+}
+
+fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<Finding> {
+    let mut arrows = Arrows::new();
+    for module in modules.keys() {
+        arrows.entry(room(name, module)).or_default().extend(imports(module, modules).map(|other| room(name, &other)));
+    }
+    let reached: BTreeMap<_, _> = arrows.keys().map(|room| (room.as_str(), reached_from(room, &arrows))).collect();
+    let most = match name {
+        CORE => 3,
+        // Its files each add methods to the one `World`, and state that it holds. This circle may only shrink.
+        "crates/sim" => 22,
+        _ => 4,
+    };
     let mut findings = Vec::new();
-    for (module, reaches) in &reached {
-        let back = |other: &&String| reached.get(other).is_some_and(|theirs| theirs.contains(*module));
-        let circle: Vec<&str> = reaches.iter().filter(back).map(String::as_str).collect();
-        if circle.len() > MOST && circle.first() == Some(&module.as_str()) {
+    for (room, reaches) in &reached {
+        let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(room));
+        let circle: Vec<&str> = reaches.iter().copied().filter(back).collect();
+        if circle.len() > most && circle.first() == Some(room) {
             findings.push(Finding {
-                path: format!("{CORE}{}.rs", module.replace("::", "/")),
+                path: format!("{name}/src/{}.rs", room.replace("::", "/")),
                 line: 1,
-                what: format!("{} files import each other in a circle: {}", circle.len(), circle.join(", ")),
+                what: format!("{} rooms import each other in a circle: {}", circle.len(), circle.join(", ")),
                 why: "to follow one of them one has to read them all",
                 mend: "move the type that closes the circle to the file that owns it".to_owned(),
             });
@@ -42,12 +57,18 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-/// All that a file imports, directly or not; itself only where a circle leads back.
-fn reached_from(module: &str, modules: &Modules<'_>) -> BTreeSet<String> {
-    let (mut reached, mut next) = (BTreeSet::new(), vec![module.to_owned()]);
-    while let Some(module) = next.pop() {
-        let imported = imports(&module, modules).filter(|other| *other != module);
-        next.extend(imported.filter(|other| reached.insert(other.clone())));
+/// The room of a module. Heart, hands and the commands have rooms of their own.
+fn room(name: &str, module: &str) -> String {
+    let in_wing = module.split("::").next().is_some_and(|first| WINGS.contains(&first));
+    let depth = if name == CORE { usize::MAX } else { 1 + usize::from(in_wing) };
+    module.split("::").take(depth).collect::<Vec<_>>().join("::")
+}
+
+/// All that a room imports, directly or not.
+fn reached_from<'a>(room: &'a str, arrows: &'a Arrows) -> BTreeSet<&'a str> {
+    let (mut reached, mut next) = (BTreeSet::new(), vec![room]);
+    while let Some(room) = next.pop() {
+        next.extend(arrows.get(room).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)));
     }
     reached
 }

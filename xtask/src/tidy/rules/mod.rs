@@ -9,6 +9,7 @@ mod mutants;
 mod purity;
 mod roots;
 mod shape;
+mod walls;
 mod words;
 
 use super::finding::Finding;
@@ -25,6 +26,7 @@ pub fn all(tree: &Tree) -> Vec<Finding> {
         purity::check,
         roots::check,
         shape::check,
+        walls::check,
         words::check,
     ];
     let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(tree)).collect();

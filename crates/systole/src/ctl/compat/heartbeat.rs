@@ -5,7 +5,7 @@ mod start;
 mod stop;
 
 use super::defaults::DEFAULTS;
-use crate::ctl::running;
+use crate::machine::running;
 use crate::paths::Paths;
 use std::process::ExitCode;
 

@@ -4,7 +4,7 @@
 use super::{log_line, status};
 use crate::ctl::ask::outcome;
 use crate::ctl::client;
-use crate::hands::log::clean;
+use crate::text::clean;
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::{Ask, Which};

@@ -3,7 +3,7 @@
 //! their number decides what silence proves.
 //! Not here: reading ha.cf.
 
-use crate::hands::log::clean;
+use crate::text::clean;
 use std::process::ExitCode;
 use systole_core::NodeName;
 
@@ -65,7 +65,7 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
         eprintln!("usage: {tool} {usage}");
         return ExitCode::from(1);
     }
-    let (sources, around) = crate::ctl::surroundings::gather(&super::paths());
+    let (sources, around) = crate::machine::surroundings::gather(&super::paths());
     let known = systole_config::read(&sources, &around).configuration.map(|c| c.core.nodes).unwrap_or_default();
     // What the setters take besides the node is no name.
     let named = if least == 2 { words.get(..1).unwrap_or_default() } else { &words };

@@ -2,10 +2,10 @@
 //! Not here: whether a drill may begin.
 
 use crate::ctl::client::{self, ClientError};
-use crate::hands::control::Want;
 use crate::hands::drill::{Book, WayBack};
-use crate::hands::log::clean;
 use crate::paths::Paths;
+use crate::protocol::Want;
+use crate::text::clean;
 use std::fmt;
 use std::time::{Duration, Instant};
 use systole_core::{Answer, Ask, NodeName};

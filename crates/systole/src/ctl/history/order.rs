@@ -2,8 +2,7 @@
 //! events of nodes that did not hear each other the clocks decide, less what they differ by today.
 //! Not here: the page.
 
-use crate::hands::control::StoryOf;
-use crate::hands::history::Entry;
+use crate::protocol::{Entry, StoryOf};
 use std::collections::BTreeMap;
 use systole_core::NodeName;
 

@@ -1,7 +1,7 @@
 //! Two stories in one order, whatever the clocks say.
 #![allow(clippy::unwrap_used, clippy::panic)]
 use super::*;
-use crate::hands::history::Entry;
+use crate::protocol::Entry;
 
 fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()

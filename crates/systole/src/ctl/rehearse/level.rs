@@ -2,10 +2,10 @@
 //! Not here: deriving it (systole-sim).
 
 use super::{jobs, json, plan_of, table};
-use crate::ctl::surroundings;
-use crate::hands::log::clean;
-use crate::hands::native::address::Fixed;
+use crate::machine::surroundings;
 use crate::paths::Paths;
+use crate::protocol::Fixed;
+use crate::text::clean;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 //! Not here: all situations at once (rehearse).
 
 use super::{Format, fail, jobs, json, plan, progress, show, stage, table};
-use crate::hands::log::clean;
 use crate::paths::Paths;
+use crate::text::clean;
 use clap::Args;
 use serde_json::{Value, json};
 use std::fmt::Write as _;

@@ -2,7 +2,7 @@
 //! Not here: JSON (json).
 
 use super::{Rehearsal, Whole};
-use crate::hands::log::clean;
+use crate::text::clean;
 use std::fmt::Write as _;
 use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Stands, Summary, sentence, span};
 

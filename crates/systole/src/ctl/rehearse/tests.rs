@@ -3,7 +3,7 @@
 
 use super::situation::tests_only as told;
 use super::*;
-use crate::ctl::samples;
+use crate::samples;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -134,7 +134,7 @@ fn the_level_in_force_is_derived_once_and_only_for_the_files_in_force() {
 fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
     let haresources = "alpha IPaddr2::192.168.1.236/24/eth0:0\n";
     let address: std::net::IpAddr = "192.168.1.236".parse().unwrap();
-    let fixed = crate::hands::native::address::Fixed { address, interface: "eth0".into(), why: "refused".into() };
+    let fixed = crate::protocol::Fixed { address, interface: "eth0".into(), why: "refused".into() };
     for (level, media) in [(2, MEDIA.to_owned()), (1, format!("{MEDIA}#@ probe off\n"))] {
         let root = directory(&media, haresources);
         let reached = level::in_force(&samples::status(), std::slice::from_ref(&fixed), &paths(root.path()));

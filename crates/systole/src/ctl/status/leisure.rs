@@ -4,9 +4,8 @@
 
 use crate::ctl::client;
 use crate::ctl::rehearse::level::{self, Reached};
-use crate::hands::level::ProtectionLevel;
-use crate::hands::native::address::Fixed;
 use crate::paths::Paths;
+use crate::protocol::{Fixed, ProtectionLevel};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::os::unix::process::CommandExt;

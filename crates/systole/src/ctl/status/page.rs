@@ -1,9 +1,10 @@
 //! The page of `systole status` for people: the verdict, what is amiss, then groups, nodes, links, media, ping nodes.
 //! Not here: what counts as amiss (verdict).
 
-use super::verdict::{FRESH_MS, Trouble, word, worst};
-use crate::ctl::exit;
-use crate::hands::log::clean;
+use crate::exit;
+use crate::text::clean;
+use crate::time::span;
+use crate::verdict::{FRESH_MS, Trouble, word, worst};
 use std::fmt::Write as _;
 use systole_config::Protection;
 use systole_core::status::{GroupStatus, Named, NodeStatus, PingStatus, Verdict};
@@ -55,22 +56,6 @@ pub fn page(
     table(&mut out, "Media of this node", media.collect(), colour);
     table(&mut out, "Ping nodes", status.pings.iter().map(ping).collect(), colour);
     out
-}
-
-/// A span of time in at most two units: `0.4 s`, `2 min 5 s`, `3 d 4 h`.
-pub fn span(ms: u64) -> String {
-    let s = ms / 1000;
-    let two = |whole: u64, unit, part: u64, lower| match part {
-        0 => format!("{whole} {unit}"),
-        _ => format!("{whole} {unit} {part} {lower}"),
-    };
-    match s {
-        0..10 => format!("{}.{} s", s, ms % 1000 / 100),
-        10..60 => format!("{s} s"),
-        60..3600 => two(s / 60, "min", s % 60, "s"),
-        3600..86_400 => two(s / 3600, "h", s % 3600 / 60, "min"),
-        _ => two(s / 86_400, "d", s % 86_400 / 3600, "h"),
-    }
 }
 
 fn head(out: &mut String, status: &Status, age_ms: u64, troubles: &[Trouble], colour: bool) {

@@ -1,15 +1,13 @@
 //! What the daemon told of this moment, with what is amiss in it, and its form for programs.
 //! Not here: the page for people (page), the protection level (leisure).
 
-use super::verdict::{self, Trouble, worst};
-use super::wire;
-use crate::ctl::exit;
 use crate::ctl::rehearse::level::Derived;
-use crate::hands::control::{Fixed, LostRoute, Reply, Rival, Service, ServiceState, Told};
-use crate::hands::decisions::OfGroup;
-use crate::hands::found::{Finding, Found};
-use crate::hands::level::ProtectionLevel;
-use crate::hands::log::clean;
+use crate::protocol::decision::OfGroup;
+use crate::protocol::{Finding, Found, LostRoute, ProtectionLevel, Reply, Rival, Service, ServiceState, Told};
+use crate::text::clean;
+use crate::verdict;
+use crate::verdict::found::troubles;
+use crate::verdict::{Trouble, worst};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use systole_config::Protection;
@@ -95,17 +93,6 @@ impl Seen {
     }
 }
 
-/// Everything amiss in a picture of heart and in one of hands, worst first. Who shows or tells a status begins here.
-pub fn troubles(status: &Status, age_ms: u64, found: &Found) -> Vec<Trouble> {
-    let mut all = verdict::troubles(status, age_ms);
-    all.extend(found.rivals.iter().map(wire::trouble));
-    all.extend(found.fixed.iter().map(of_fixed));
-    all.extend(found.routes.iter().map(|lost| Trouble { code: exit::DEGRADED, text: lost.to_string() }));
-    all.extend(found.findings.iter().map(of_finding));
-    all.extend(found.services.iter().map(of_service));
-    all
-}
-
 #[derive(Debug, Serialize)]
 struct Protected<'a> {
     #[serde(flatten)]
@@ -138,26 +125,4 @@ pub struct Object<'a> {
     version: Option<&'a str>,
     #[serde(flatten)]
     status: &'a Status,
-}
-
-/// The service runs; what is lost is one line of defence against two owners.
-pub(super) fn of_fixed(fixed: &Fixed) -> Trouble {
-    let Fixed { address, interface, why } = fixed;
-    let text = format!(
-        "{address} on {interface} does not expire, as the kernel refuses it a lifetime ({why}): if this daemon hangs or is \
-         killed, the address stays here, and only the other node's question on the wire (#@ probe) keeps two from having it"
-    );
-    Trouble { code: exit::DEGRADED, text }
-}
-
-fn of_finding(finding: &Finding) -> Trouble {
-    Trouble { code: if finding.remark { 0 } else { exit::DEGRADED }, text: finding.text.clone() }
-}
-
-/// What takes long, or is not watched, may be as it should be.
-fn of_service(service: &Service) -> Trouble {
-    use ServiceState::{Degraded, Starting, Stopping};
-    let degraded =
-        matches!(service.state, Degraded { .. } | Starting { unasked: true, .. } | Stopping { unasked: true, .. });
-    Trouble { code: if degraded { exit::DEGRADED } else { 0 }, text: service.to_string() }
 }

@@ -1,13 +1,14 @@
 //! Verdicts, exit statuses and the page, from hand-made pictures.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::page::{page, span};
-use super::seen::of_fixed;
-use super::verdict::{troubles, worst};
+use super::page::page;
 use super::{Seen, StatusArgs, for_people};
 use crate::ctl::rehearse::level::Derived;
-use crate::ctl::samples::{status, status_with_ping};
-use crate::hands::control::{Reply, Service, ServiceState, Told};
+use crate::protocol::{Reply, Service, ServiceState, Told};
+use crate::samples::{status, status_with_ping};
+use crate::time::span;
+use crate::verdict::found::of_fixed;
+use crate::verdict::{troubles, worst};
 use systole_config::{KeyName, Method, Protection};
 use systole_core::status::{FollowStatus, MaintenanceStatus, Named, PingStatus, SilenceStatus, Verdict};
 use systole_core::{
@@ -315,7 +316,7 @@ fn what_frames_prove_is_one_line_of_the_page_and_an_object_of_the_json() {
 
 #[test]
 fn an_address_that_does_not_expire_is_named_with_its_interface_and_what_that_means() {
-    let fixed = crate::hands::native::address::Fixed {
+    let fixed = crate::protocol::Fixed {
         address: "192.0.2.7".parse().unwrap(),
         interface: "eth0".into(),
         why: "Invalid argument (os error 22)".into(),

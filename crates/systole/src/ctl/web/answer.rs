@@ -5,7 +5,7 @@ use super::access::Verdict;
 use super::server::Server;
 use super::{metrics, picture};
 use crate::ctl::status::Seen;
-use crate::hands::control::meant;
+use crate::protocol::meant;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::{Method, Request, Response, StatusCode, header};
 use std::convert::Infallible;

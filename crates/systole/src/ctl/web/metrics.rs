@@ -1,9 +1,9 @@
 //! The figures for Prometheus, in its text form. Each is of the moment of the question.
 //! Not here: what to do about them (the alert rules in the package).
 
-use crate::ctl::status::{Seen, worst};
-use crate::hands::control::Rival;
-use crate::hands::decisions::Tally;
+use crate::ctl::status::Seen;
+use crate::protocol::{Rival, Tally};
+use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 use systole_core::{ClaimState, NodeState};

@@ -3,9 +3,9 @@
 
 use crate::ctl::client::{self, ClientError};
 use crate::ctl::status::Seen;
-use crate::hands::decisions::{OfGroup, Record};
-use crate::hands::log::clean;
 use crate::paths::Paths;
+use crate::protocol::decision::{OfGroup, Record};
+use crate::text::clean;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -173,7 +173,7 @@ impl Server {
                 let picture = match self.ask().await {
                     Ok(seen) => picture::object(&seen),
                     Err(why) => {
-                        serde_json::json!({ "verdict": "no daemon", "exit": crate::ctl::exit::NO_DAEMON, "why": why })
+                        serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why })
                     }
                 };
                 let lasting = lasting(&picture);

@@ -3,12 +3,10 @@
 
 use super::access::Access;
 use super::server::{Server, serve_on};
-use crate::ctl::samples;
-use crate::hands::control::{Reply, Service, ServiceState, Told};
-use crate::hands::decisions::{OfGroup, Record, Tally, What};
-use crate::hands::found::Found;
-use crate::hands::level::ProtectionLevel;
 use crate::paths::Paths;
+use crate::protocol::decision::{OfGroup, Record, What};
+use crate::protocol::{Found, ProtectionLevel, Reply, Service, ServiceState, Tally, Told};
+use crate::samples;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;

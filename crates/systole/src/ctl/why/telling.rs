@@ -2,10 +2,12 @@
 //! Not here: asking, and the same for programs (why.rs).
 
 use super::{between, ms};
-use crate::ctl::status::{about, limit_words, span};
-use crate::hands::control::Service;
-use crate::hands::decisions::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
-use crate::hands::log::clean;
+use crate::ctl::status::limit_words;
+use crate::protocol::Service;
+use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::text::clean;
+use crate::time::span;
+use crate::verdict::about;
 use std::fmt::Write as _;
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, Status};

@@ -2,8 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{object, page};
-use crate::ctl::samples::status;
-use crate::hands::decisions::{Mark, OfGroup, Outcome, Record, Refusal, Stage, Tally, What};
+use crate::protocol::Tally;
+use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::samples::status;
 use systole_core::status::Verdict;
 use systole_core::{ClaimState, NodeName};
 

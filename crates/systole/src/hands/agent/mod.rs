@@ -3,7 +3,6 @@
 
 pub mod capture;
 pub mod environment;
-pub mod family;
 mod limits;
 pub mod ocf;
 pub mod orphans;
@@ -15,8 +14,8 @@ pub mod systemd;
 mod trust;
 
 use crate::hands::native::apache::Apache;
+use crate::machine::family::Leftover;
 use environment::Environment;
-use family::Leftover;
 pub use limits::Limits;
 use process::{CallError, Finished, Turn, exit_words};
 use script::{Contract, Script};

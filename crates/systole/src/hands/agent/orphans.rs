@@ -1,7 +1,8 @@
 //! Agents that ran when this program was killed. The next life of it ends them: a start would run beside the one before, and one of
 //! the two would find its place taken. Not here: what starts have left on purpose (family.rs).
 
-use super::family::{self, Kin};
+use crate::machine::family;
+use crate::machine::family::Kin;
 use rustix::process::{Pid, Signal};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

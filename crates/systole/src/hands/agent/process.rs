@@ -6,9 +6,10 @@
 //! job of that group never runs beside the remains of the last one.
 
 use crate::hands::agent::capture::Capture;
-use crate::hands::agent::family::{self, Leftover};
 use crate::hands::agent::orphans::Noted;
 use crate::hands::agent::trusted;
+use crate::machine::family;
+use crate::machine::family::Leftover;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal};
 use std::ffi::OsString;

@@ -3,20 +3,19 @@
 //! answer at all (text.rs).
 
 mod answer;
-mod text;
 
 use super::environment::Environment;
-use super::family::{Orphans, everybody};
 use super::process::{Call, CallError, Finished, Turn, exit_words};
 use super::{Action, Failure, Limits, Started, State, judge};
+use crate::machine::family::{Orphans, everybody};
+use crate::machine::scripts::cannot_answer;
+use crate::machine::scripts::speaks_to_systemd;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-pub use text::cannot_answer;
-use text::speaks_to_systemd;
 use tokio::time::Instant;
 
 /// A daemon that finds a fault in its settings may need so long to end.

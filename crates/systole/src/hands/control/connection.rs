@@ -1,11 +1,11 @@
 //! One connection of the control socket: line in, question to heart, answer out; every wait has an end.
 //! Not here: who may connect (socket), how many (control).
 
-use super::protocol::{REQUEST_MAX, Reply, Told, Want, Wanted, meant, refused, understand};
-use super::{Beside, Known, Request};
-use crate::hands::decisions::OfGroup;
+use super::Beside;
+use crate::hands::asks::{Known, Request};
 use crate::hands::level::Leveller;
-use crate::hands::lines;
+use crate::protocol::decision::OfGroup;
+use crate::protocol::{REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
 use std::io;
 use std::time::Duration;
 use systole_core::{Answer, Ask};

@@ -1,11 +1,15 @@
 //! The control socket as clients meet it: a real socket, a scripted main loop.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+use super::Beside;
+use super::CONNECTIONS;
+use super::accept;
 use super::connection::{self, Desk};
-use super::protocol::REQUEST_MAX;
-use super::{Beside, CONNECTIONS, Fixed, Known, Reply, Request, Told, accept, socket};
-use crate::ctl::samples::status;
+use super::socket;
+use crate::hands::asks::{Known, Request};
 use crate::hands::found::Picture;
+use crate::protocol::{Fixed, REQUEST_MAX, Reply, Told};
+use crate::samples::status;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

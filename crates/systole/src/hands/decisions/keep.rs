@@ -1,7 +1,8 @@
 //! The records outlive their hands in a file of the run directory, which a boot empties. It is written a moment after
 //! something has changed, in a thread of its own: nothing waits for it, and without it only history is lost.
 
-use super::{Decisions, OfGroup};
+use super::Decisions;
+use crate::protocol::decision::OfGroup;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};

@@ -4,11 +4,11 @@
 use super::common::Commons;
 use super::lines;
 use crate::bridge::Level;
-use crate::hands::decisions::Stage;
-use crate::hands::log::clean;
 use crate::hands::native::address::Addresses;
 use crate::hands::services::Services;
 use crate::hands::work::Report;
+use crate::protocol::decision::Stage;
+use crate::text::clean;
 use std::sync::Arc;
 use systole_core::{GroupId, Input, JobId, Outcome};
 use tokio::sync::mpsc::UnboundedSender;

@@ -8,9 +8,9 @@ use super::runner::{Knowledge, Runner};
 use super::stop::{Cause, Part};
 use crate::bridge::Level;
 use crate::hands::agent::{Action, Agent, Failure, Started, State};
-use crate::hands::decisions::{Mark, Stage};
 use crate::hands::native::mailto::Occasion;
 use crate::hands::services::What;
+use crate::protocol::decision::{Mark, Stage};
 use systole_core::Outcome;
 use systole_sys::wait::monotonic_ns;
 

@@ -33,7 +33,7 @@ fn stuck(outcome: Outcome) -> String {
 
 fn lives(stage: &Stage, file: &str) -> bool {
     let pid = std::fs::read_to_string(stage.path(file)).unwrap();
-    crate::hands::agent::family::Kin::of(pid.trim().parse().unwrap()).is_some()
+    crate::machine::family::Kin::of(pid.trim().parse().unwrap()).is_some()
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //! Not here: where it goes.
 
 use crate::bridge::Level;
+use crate::text::clean;
 use serde::Serialize;
-use std::fmt::Write as _;
 use systole_core::Event;
 use systole_sys::localtime::{LocalTime, local_time};
 
@@ -118,34 +118,4 @@ pub fn severity(level: Level) -> u8 {
         Level::Info => 6,
         Level::Debug => 7,
     }
-}
-
-/// The text with control characters and those that turn the direction of writing made visible, at most `max`
-/// bytes: what came from a wire or a script must not forge lines, move a cursor or fill a disk.
-pub fn clean(text: &str, max: usize) -> String {
-    const MORE: &str = "...";
-    let mut out = String::with_capacity(text.len().min(max));
-    // Where to cut if the text turns out too long: after the last character that leaves room for the dots.
-    let mut cut = 0;
-    for c in text.trim_end().chars() {
-        match c {
-            '\n' => out.push_str("\\n"),
-            '\t' => out.push(' '),
-            c if c.is_control()
-                || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') =>
-            {
-                let _ = write!(out, "\\u{{{:x}}}", u32::from(c));
-            }
-            c => out.push(c),
-        }
-        if out.len() > max {
-            out.truncate(cut);
-            out.push_str(MORE);
-            return out;
-        }
-        if out.len() + MORE.len() <= max {
-            cut = out.len();
-        }
-    }
-    out
 }

@@ -1,10 +1,11 @@
 //! Wording, formats and bad targets of the log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::line::{LINE_MAX, Line, clean};
+use super::line::{LINE_MAX, Line};
 use super::{Log, limit, outlet::Warn, sentences, syslog};
 use crate::bridge::Level;
 use crate::hands::tests::begin;
+use crate::text::clean;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};

@@ -4,9 +4,9 @@
 mod hanging;
 
 use super::{AGAIN, HANGS, Memory};
-use crate::hands::found::Finding;
 use crate::hands::testing::{in_private_network, until};
 use crate::hands::work::Report;
+use crate::protocol::Finding;
 use crate::state::peers::{self, Heard};
 use crate::state::{Directory, Store, Writer};
 use rustix::mount::MountFlags;

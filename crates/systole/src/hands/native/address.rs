@@ -25,15 +25,15 @@ mod sources;
 mod taking;
 
 pub use comparing::Compared;
-pub use fixed::{Fixed, tell as tell_fixed};
+pub use fixed::tell as tell_fixed;
 pub use handover::{Handover, possible as can_hand_over};
 pub use keeper::keep;
 pub use lifetime::left_of;
 pub use outside::verify;
 pub use pace::Need;
 pub use places::Places;
-pub use rivals::{Rival, watch};
-pub use routes::{LostRoute, follow as follow_routes};
+pub use rivals::watch;
+pub use routes::follow as follow_routes;
 pub use systole_config::address::AddressSpec;
 
 use std::cell::RefCell;

@@ -6,10 +6,10 @@
 
 mod layout;
 
-use crate::hands::agent::family::Kin;
 use crate::hands::agent::process::{Call, Turn};
 use crate::hands::agent::{Action, Failure, Started, State, readiness};
-use crate::hands::listening;
+use crate::machine::family::Kin;
+use crate::machine::listening;
 use layout::Layout;
 use rustix::process::{Pid, PidfdFlags, Resource, Signal};
 use std::net::SocketAddr;

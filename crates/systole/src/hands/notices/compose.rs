@@ -4,9 +4,9 @@
 use super::gather::Happened;
 use super::ledger::Telling;
 use super::title::title;
-use crate::ctl::status;
-use crate::hands::found::Found;
 use crate::hands::news::{Fact, Words};
+use crate::protocol::Found;
+use crate::verdict;
 use serde::Serialize;
 use std::fmt::Write as _;
 use systole_core::{Event, NodeName, Status};
@@ -43,10 +43,10 @@ pub struct Told {
 /// Puts it into words.
 pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: &Words, at_ms: u64) -> Notice {
     let me = &words.me;
-    let mut troubles = status.map(|status| status::troubles(status, 0, found)).unwrap_or_default();
+    let mut troubles = status.map(|status| verdict::found::troubles(status, 0, found)).unwrap_or_default();
     // A remark is for who looks by day.
     troubles.retain(|trouble| trouble.code > 0);
-    let exit = status.map(|_| status::worst(&troubles));
+    let exit = status.map(|_| verdict::worst(&troubles));
     let todo = telling.batch.events.iter().filter_map(|one| compare(one, words));
     let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| words.plain(&trouble.text))).collect();
     if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {

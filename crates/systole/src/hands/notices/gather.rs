@@ -2,9 +2,9 @@
 //! Not here: whether people know it already (ledger), the words of the notice (compose).
 
 use super::subject::Subject;
-use crate::ctl::status::span;
-use crate::hands::log::clean;
 use crate::hands::news::{Fact, Weight, Words};
+use crate::text::clean;
+use crate::time::span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_core::output::GroupChange;

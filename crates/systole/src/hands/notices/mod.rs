@@ -3,7 +3,6 @@
 
 mod compose;
 mod deliver;
-mod delivered;
 mod gather;
 mod hook;
 mod ledger;
@@ -17,16 +16,16 @@ mod turn;
 use super::agent::environment::Environment;
 use super::agent::process::Turn;
 use super::asides::Others;
-use super::control::Request;
+use super::asks::Request;
 use super::found::Picture;
 use super::native::mailto::Mailer;
 use super::news::{Fact, Words};
 use super::work::Report;
 use crate::bridge::Level;
+use crate::protocol::Delivered;
 use compose::Notice;
 pub use deliver::ABOUT;
 use deliver::{Around, Pace, Way};
-pub use delivered::Delivered;
 use gather::{Batch, Gather};
 use ledger::{Ledger, Now, Telling};
 use std::sync::Arc;

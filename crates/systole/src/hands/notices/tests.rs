@@ -5,10 +5,10 @@ mod ways;
 
 use super::*;
 use crate::bridge::ToHeart;
-use crate::ctl::samples;
 use crate::hands::asides::Aside;
-use crate::hands::found::Finding;
 use crate::hands::testing::{address, configuration};
+use crate::protocol::Finding;
+use crate::samples;
 use std::sync::Mutex;
 use systole_core::output::GroupChange;
 use systole_core::{ClaimState, Elsewhere as Whereabouts, Event, Fitness, GroupId, LinkName, NodeName, NodeState};
@@ -331,7 +331,7 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
         systole_core::status::GroupStatus { key, owners: Vec::new(), ..group.clone() }
     };
     status.groups = (0..600).map(other).collect();
-    let found = crate::hands::found::Found::default();
+    let found = crate::protocol::Found::default();
     let notice = compose::notice(&Telling::default(), Some(&status), &found, &words("alpha"), 0);
     assert!(notice.title.contains(" and 598 more are down"), "{}", notice.title);
     assert!(notice.text.contains("and 570 more") && serde_json::to_string(&notice).unwrap().len() < 50_000);

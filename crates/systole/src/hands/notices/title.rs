@@ -4,8 +4,8 @@
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
 use super::stands::{Stands, several, stands, why_down};
-use crate::ctl::status::span;
 use crate::hands::news::{Fact, Words};
+use crate::time::span;
 use std::collections::BTreeMap;
 use systole_core::output::GroupChange;
 use systole_core::status::GroupStatus;

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{FILES, Record};
-use crate::hands::found::Finding;
 use crate::hands::testing::in_private_network;
 use crate::hands::work::Report;
+use crate::protocol::Finding;
 use rustix::mount::MountFlags;
 use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;

@@ -2,8 +2,8 @@
 //! Not here: how often, and what follows (watching.rs).
 
 use crate::hands::agent::environment;
-use crate::hands::agent::family::Kin;
 use crate::hands::agent::process::{Call, CallError, Turn, exit_words};
+use crate::machine::family::Kin;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;

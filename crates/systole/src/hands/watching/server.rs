@@ -3,7 +3,7 @@
 
 use super::{FIRST, Question, STARVED};
 use crate::hands::agent::process::Turn;
-use crate::hands::listening;
+use crate::machine::listening;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};

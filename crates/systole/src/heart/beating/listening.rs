@@ -5,7 +5,7 @@ use super::{Heart, OWN_ASK};
 use crate::bridge::{Level, ToHeart};
 use crate::heart::hands::Heard;
 use crate::heart::links;
-use crate::heart::senders::Refused;
+use crate::media::senders::Refused;
 use systole_core::{Ask, Input, Place};
 use systole_sys::netlink::KernelEvent;
 use systole_sys::notify::Notice;

@@ -3,8 +3,9 @@
 
 use super::Heart;
 use crate::bridge::{Level, ToHands};
-use crate::ctl::keys::{self, OfNode};
-use crate::heart::background::Background;
+use crate::files::keys;
+use crate::files::keys::OfNode;
+use crate::media::background::Background;
 
 impl Heart {
     /// Beside the loop, as a disk may be slow.

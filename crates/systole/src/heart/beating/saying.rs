@@ -2,7 +2,7 @@
 
 use super::Heart;
 use crate::bridge::Level;
-use crate::heart::serial_line::Weight;
+use crate::media::serial_line::Weight;
 use systole_core::{Body, Message};
 use systole_sys::wait;
 use systole_wire::{Stamp, message};

@@ -35,3 +35,15 @@ fn three_may_know_each_other_and_what_passes_a_name_on_knows_nobody() {
     ];
     assert_eq!(found(&files), [""; 0]);
 }
+
+#[test]
+fn outside_the_core_five_rooms_are_a_circle_and_the_files_of_one_room_are_none() {
+    let circle = |last: &str| {
+        let next = |room: &str| format!("use crate::hands::{}::Thing;\n", room.replace('/', "::"));
+        let ring = [("a", "b"), ("b/mod", "c"), ("c", "d"), ("d", last), (last, "a")];
+        let files = ring.map(|(file, to)| (format!("crates/systole/src/hands/{file}.rs"), next(to)));
+        places(&check(&tree(&files.each_ref().map(|(path, text)| (path.as_str(), text.as_str())))))
+    };
+    assert_eq!(circle("e"), ["crates/systole/src/hands/a.rs:1"]);
+    assert_eq!(circle("d/below"), [""; 0]);
+}

@@ -4,7 +4,7 @@
 use super::held::held;
 use super::*;
 use crate::ctl::client::ClientError;
-use crate::ctl::samples;
+use crate::samples;
 use systole_core::{ClaimState, GroupId, NodeName, NodeState};
 
 const HA_CF: &str = "keepalive 500ms\nnode alpha beta\n";

@@ -2,9 +2,10 @@
 //! not. Where systemd has the unit, systemd starts it.
 //! Not here: the daemon (ctl/daemon.rs).
 
-use crate::ctl::daemon::files::{Files, Looked, look};
-use crate::ctl::surroundings::UNIT_DIRECTORIES;
-use crate::ctl::{check, compat, running, surroundings};
+use crate::ctl::{check, compat};
+use crate::files::{Files, Looked, look};
+use crate::machine::surroundings::UNIT_DIRECTORIES;
+use crate::machine::{running, surroundings};
 use crate::paths::Paths;
 use std::fs::File;
 use std::io::{Read, Seek};

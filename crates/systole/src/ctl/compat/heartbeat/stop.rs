@@ -2,7 +2,7 @@
 //! Not here: what it releases on its way.
 
 use super::start;
-use crate::ctl::running;
+use crate::machine::running;
 use crate::paths::Paths;
 use rustix::process::{Signal, pidfd_send_signal};
 use std::os::fd::{AsFd, OwnedFd};

@@ -1,8 +1,8 @@
 //! Tests of `hands::agent::process`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::agent::family::Kin;
 use crate::hands::testing::in_private_network;
+use crate::machine::family::Kin;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::os::fd::AsRawFd as _;
 

@@ -1,7 +1,7 @@
 //! Addresses whose lifetime the kernel refuses: they are held without one, which is told and shown until it is taken again.
 //! Not here: how long a lifetime is (lifetime.rs), what is left of the protection level then (ctl).
 
-pub use crate::hands::control::Fixed;
+use crate::protocol::Fixed;
 
 use super::{Addresses, Inner};
 use crate::bridge::Level;

@@ -3,11 +3,13 @@
 //! believes somebody else; he is told again where it is, and if that does not help a person is told.
 //! Not here: hosts as witnesses of this node's network (heart), other machines that claim the address (rivals.rs).
 
-use super::{Addresses, Rival, place};
+use super::Addresses;
+use super::place;
 use crate::bridge::Level;
 use crate::hands::agent::readiness;
 use crate::hands::work::Report;
-use crate::heart::resolve;
+use crate::media::resolve;
+use crate::protocol::Rival;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};

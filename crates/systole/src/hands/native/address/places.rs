@@ -4,8 +4,8 @@
 use super::{AddressSpec, Addresses, place};
 use crate::bridge::Level;
 use crate::hands::agent::readiness;
-use crate::hands::found::Finding;
 use crate::hands::work::Report;
+use crate::protocol::Finding;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;

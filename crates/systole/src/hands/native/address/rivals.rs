@@ -5,15 +5,14 @@
 mod book;
 mod ear;
 
-pub use book::Rival;
 pub(super) use book::spelt;
 
 use super::pace::Need;
 use super::{Addresses, asking, place};
 use crate::bridge::Level;
-use crate::hands::found::Finding;
 use crate::hands::tick;
 use crate::hands::work::Report;
+use crate::protocol::Finding;
 use book::Book;
 use ear::Ear;
 use std::collections::{BTreeMap, BTreeSet};

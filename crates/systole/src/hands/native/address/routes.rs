@@ -5,7 +5,7 @@
 
 mod table;
 
-pub use crate::hands::control::LostRoute;
+use crate::protocol::LostRoute;
 
 use super::{Addresses, Inner};
 use crate::bridge::Level;

@@ -1,9 +1,9 @@
 //! Tests of `hands::native::address`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-use crate::hands::decisions::Mark;
 use crate::hands::executor::Surroundings;
 use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, ip, until};
 use crate::hands::work::{Report, Work};
+use crate::protocol::decision::Mark;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
 use std::os::fd::OwnedFd;
 use systole_core::{Condition, Input, JobId, JobKind, Outcome};

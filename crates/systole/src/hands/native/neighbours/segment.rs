@@ -6,7 +6,7 @@ use super::TURNS;
 use super::acquaintances::Acquaintances;
 use super::view::View;
 use crate::hands::native::address::{Need, may_ask};
-use crate::heart::resolve;
+use crate::media::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,7 @@
 //! Who claimed what, and since when: what becomes news, what is answered, what is over.
 //! Not here: hearing it, the clock.
 
-pub use crate::hands::control::Rival;
+use crate::protocol::Rival;
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::net::IpAddr;

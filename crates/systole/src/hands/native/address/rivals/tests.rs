@@ -4,6 +4,7 @@
 use super::*;
 use crate::hands::native::address::AddressSpec;
 use crate::hands::testing::{cable, in_private_network, ip, until};
+use crate::protocol::Rival;
 use std::time::Duration;
 use systole_core::Event;
 use systole_sys::announce::Announcer;

@@ -2,10 +2,12 @@
 //! people count on does not stay down for a typing error that nobody saw until the next boot.
 //! Not here: what is right (systole-config), keeping the accepted ones (state/accepted.rs).
 
-use super::wire_keys;
-use crate::ctl::surroundings;
+pub mod keys;
+
+use crate::machine::surroundings;
 use crate::paths::Paths;
 use crate::state::accepted;
+use keys::wire_keys;
 use std::path::Path;
 use systole_config::{Configuration, Diagnostic, FileKind, Severity, SourceFile, Sources, Unreadable};
 use systole_wire::Keys;

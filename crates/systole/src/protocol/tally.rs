@@ -1,7 +1,7 @@
 //! How often a group was taken here, by what ground and in what time, and how often something of it failed: for metrics.
 //! Not here: the single decisions (record).
 
-use super::record::{Mark, Record};
+use super::decision::{Mark, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

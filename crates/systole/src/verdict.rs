@@ -1,9 +1,14 @@
 //! What is amiss in a status, worst first, and the exit status that follows.
 //! Not here: how it is shown.
 
-use crate::ctl::exit;
-use crate::ctl::maintenance::sentence;
-use crate::hands::control::NOT_WATCHED;
+pub mod found;
+pub mod maintenance;
+mod wire;
+
+use crate::exit;
+use crate::protocol::NOT_WATCHED;
+use crate::time::span;
+use maintenance::sentence;
 use systole_core::status::{Apart, FollowStatus, GroupStatus, Named, NodeStatus};
 use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, NodeState, Status};
 
@@ -30,7 +35,7 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     let mut all = Vec::new();
     let mut add = |code: u8, text: String| all.push(Trouble { code, text });
     if age_ms >= FRESH_MS {
-        add(exit::DEGRADED, format!("heart does not answer; this is what it knew {} ago", super::page::span(age_ms)));
+        add(exit::DEGRADED, format!("heart does not answer; this is what it knew {} ago", span(age_ms)));
     }
     if let Some(maintenance) = &status.maintenance {
         add(exit::DEGRADED, sentence(maintenance));
@@ -208,7 +213,7 @@ fn of_node(node: &NodeStatus, add: &mut impl FnMut(u8, String)) {
     }
     for named in &node.named {
         if let Named::Restarting { left_ms } = named {
-            let left = super::page::span(*left_ms);
+            let left = span(*left_ms);
             add(exit::DEGRADED, format!("node {name} is being restarted and is waited for, for {left} at most"));
         }
         if let Named::LaterVersion { version } = named {

@@ -1,10 +1,10 @@
 //! What other machines on the wire say about the addresses of this node, as troubles of its status.
 //! Not here: hearing them (hands).
 
-use super::page::span;
-use super::verdict::Trouble;
-use crate::ctl::exit;
-use crate::hands::native::address::Rival;
+use super::Trouble;
+use crate::exit;
+use crate::protocol::Rival;
+use crate::time::span;
 
 /// Never more than a shadow over a service that runs: whether clients reach it, or the other machine, depends on whom they
 /// believe.

@@ -1,10 +1,19 @@
 //! What crosses the control socket: one JSON line each way.
 //! Not here: who may ask what (connection), the socket.
 
-use crate::hands::decisions::OfGroup;
-use crate::hands::found::Found;
-use crate::hands::history::{Entry, Story};
-use crate::hands::notices::Delivered;
+pub mod decision;
+mod delivered;
+mod finding;
+mod history;
+pub mod lines;
+mod tally;
+
+pub use delivered::Delivered;
+pub use finding::{FILES, Finding, Found};
+pub use history::{Entry, Story};
+pub use tally::Tally;
+
+use decision::OfGroup;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,14 +1,22 @@
 //! The media of ha.cf as one: opened when they can be, reopened when they failed, all sent to, all listened to.
 //! Not here: what is said; a medium that cannot open never ends the node and never delays another one.
 
+pub mod background;
 mod opening;
 mod power;
+pub mod resolve;
+pub mod senders;
+pub mod serial_line;
 #[cfg(test)]
 mod tests;
 
-use super::background::{Background, Bell};
-use super::senders::{Refused, Senders};
-use super::serial_line::{Flow, SerialLine, Weight};
+use background::Background;
+use background::Bell;
+use senders::Refused;
+use senders::Senders;
+use serial_line::Flow;
+use serial_line::SerialLine;
+use serial_line::Weight;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};

@@ -7,7 +7,7 @@ mod services;
 
 pub use services::UNIT_DIRECTORIES;
 
-use crate::hands::listening;
+use super::listening;
 use crate::paths::Paths;
 use rustix::fs::OFlags;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ fn named(haresources: &[u8]) -> String {
 
 /// What the daemon wrote down of the last week, if this user may read it.
 fn silences(paths: &Paths) -> BTreeMap<String, Duration> {
-    let bytes = fs::read(paths.state_dir.join(crate::hands::SILENCES)).unwrap_or_default();
+    let bytes = fs::read(paths.state_dir.join(crate::state::silences::FILE)).unwrap_or_default();
     let week = crate::state::silences::weeks(&bytes, crate::state::silences::today());
     week.into_iter().map(|(node, worst_ms)| (node.to_string(), Duration::from_millis(worst_ms))).collect()
 }

@@ -1,7 +1,7 @@
 //! Who listens on a port of this machine, in the network of whoever asks.
 //! Not here: what the process is.
 
-use crate::hands::agent::family::Kin;
+use super::family::Kin;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use std::fs::{read_dir, read_link};

@@ -1,10 +1,10 @@
 //! Media are opened when they can be, tried before they count as open again, and opened anew when their interface has changed.
 //! Not here: what is sent and heard on them (media.rs).
 
+use super::background::{Background, Bell};
+use super::resolve;
+use super::serial_line::SerialLine;
 use super::{Change, Line, Media, Slot};
-use crate::heart::background::{Background, Bell};
-use crate::heart::resolve;
-use crate::heart::serial_line::SerialLine;
 use std::io;
 use std::net::{IpAddr, SocketAddrV4, SocketAddrV6};
 use systole_config::Medium;

@@ -2,8 +2,8 @@
 //! be stale, and found also while it does not answer.
 //! Not here: asking it anything.
 
+use super::family::Kin;
 use super::surroundings;
-use crate::hands::agent::family::Kin;
 use crate::paths::Paths;
 use crate::state::accepted;
 use std::fs;

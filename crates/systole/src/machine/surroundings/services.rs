@@ -4,7 +4,7 @@
 mod empty;
 
 use super::entries;
-use crate::hands::agent::script::cannot_answer;
+use crate::machine::scripts::cannot_answer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

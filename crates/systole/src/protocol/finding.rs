@@ -1,8 +1,14 @@
 //! What is amiss and lasts, as hands tells it at the control socket, and heart at the bridge.
 //! Not here: what is known at this moment (found.rs).
 
-use crate::hands::control::{Fixed, LostRoute, Rival, Service};
+use super::Fixed;
+use super::LostRoute;
+use super::Rival;
+use super::Service;
 use serde::{Deserialize, Serialize};
+
+/// What findings about ha.cf, haresources and authkeys are about.
+pub const FILES: &str = "the files of this node";
 
 /// Something amiss that needs no form of its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,11 +1,10 @@
 //! The keys of an authkeys file: for a running node, and for `systole decode --authkeys`.
 //! Not here: what the file may hold (systole-config), digests (systole-wire).
 
-use super::daemon::wire_keys;
 use crate::state::accepted;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use systole_config::{AuthKeys, FILE_MAX, Protection, Severity, SourceFile, read_authkeys};
+use systole_config::{AuthKeys, FILE_MAX, Method, Protection, Severity, SourceFile, read_authkeys};
 use systole_wire::Keys;
 
 /// What a node runs by.
@@ -52,6 +51,21 @@ fn read(path: &Path, mode: u32, uid: u32) -> Result<(SourceFile, AuthKeys), Stri
             Err(named(first.map_or_else(|| "no keys".to_owned(), |diagnostic| diagnostic.message.clone())))
         }
     }
+}
+
+/// The keys as the wire needs them.
+///
+/// # Errors
+/// A sentence without any secret in it.
+pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, String> {
+    let method = |m: Method| match m {
+        Method::Crc => systole_wire::Method::Crc,
+        Method::Md5 => systole_wire::Method::Md5,
+        Method::Sha1 => systole_wire::Method::Sha1,
+    };
+    let keys = authkeys.keys.iter().map(|k| (k.index, method(k.method), k.secret().to_vec()));
+    let keys = Keys::new(authkeys.active, keys);
+    authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index)).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

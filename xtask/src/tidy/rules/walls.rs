@@ -1,0 +1,46 @@
+//! The walls of the program: the commands may use heart and hands, and nothing else uses any of the three.
+//! Not here: circles between rooms (circles.rs).
+
+use crate::tidy::finding::Finding;
+use crate::tidy::tree::Tree;
+
+const PROGRAM: &str = "crates/systole/src/";
+/// The three parts of the program. All beside them is their common floor.
+pub const WINGS: [&str; 3] = ["ctl", "hands", "heart"];
+
+pub fn check(tree: &Tree) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (file, source) in tree.rust() {
+        let Some(own) = file.path.strip_prefix(PROGRAM).and_then(|path| path.split('/').next()) else { continue };
+        let uses = source.uses.iter().filter(|(line, _)| !source.is_test(*line));
+        let texts: Vec<_> = uses.map(|(line, path)| (*line, path.as_str())).chain(source.shipped()).collect();
+        for wing in WINGS.iter().filter(|wing| own != "ctl" && own != **wing) {
+            let path = format!("crate::{wing}");
+            findings.extend(texts.iter().find(|(_, text)| text.contains(&path)).map(|(line, _)| Finding {
+                path: file.path.clone(),
+                line: *line,
+                what: format!("{own} uses {wing}"),
+                why: "one such import ties heart, hands and commands into a circle",
+                mend: "move what both need to the common floor, beside bridge.rs".to_owned(),
+            }));
+        }
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::tidy::testing::{places, tree};
+
+    #[test]
+    fn only_the_commands_and_tests_look_over_a_wall() {
+        let files = [
+            ("crates/systole/src/bridge.rs", "use crate::{hands::Thing, paths};\n"),
+            ("crates/systole/src/ctl/a.rs", "use crate::heart;\n"),
+            ("crates/systole/src/hands/a.rs", "use crate::hands::b;\nconst A: u8 = crate::ctl::A;\n"),
+            ("crates/systole/src/heart/a.rs", "#[cfg(test)]\nmod tests {\n    use crate::hands;\n}\n"),
+        ];
+        let found = places(&super::check(&tree(&files)));
+        assert_eq!(found, ["crates/systole/src/bridge.rs:1", "crates/systole/src/hands/a.rs:2"]);
+    }
+}
