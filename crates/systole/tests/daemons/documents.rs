@@ -24,13 +24,13 @@ fn documents() -> Vec<String> {
     pages.chain(["README.md".to_owned()]).collect()
 }
 
-fn document(name: &str) -> String {
+pub fn document(name: &str) -> String {
     let path = root().join(name);
     fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
 /// The fenced blocks that are marked with this word; a second one may say for which machine.
-fn blocks(text: &str, word: &str) -> Vec<String> {
+pub fn blocks(text: &str, word: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open: Option<(bool, String)> = None;
     for line in text.lines() {

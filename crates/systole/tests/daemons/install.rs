@@ -1,4 +1,4 @@
-//! docs/install.md and docs/operate.md, typed word by word on two new machines, each with a systemd of its own.
+//! docs/install.md, monitoring.md and operate.md, typed word by word on two new machines, each with a systemd of its own.
 //! Not here: the package as it is published (packaging/test-install.sh); this one has the program under test in it.
 use crate::unit::throwaway::{Throwaway, soon};
 use std::path::{Path, PathBuf};
@@ -157,9 +157,8 @@ impl Room {
     fn follow(&self, page: &str) {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
         let blocks = blocks(&std::fs::read_to_string(page).unwrap());
-        let mut copied = false;
         for (block, next) in blocks.iter().zip(blocks.iter().skip(1).map(Some).chain([None])) {
-            // What the page shows below a command is what the command says in the end, but for its numbers.
+            // What the page shows below a command is what the command says in the end, apart from its numbers.
             let shown = next.filter(|next| next.kind == "text").map(|next| next.text.as_str());
             if block.elsewhere {
                 let pid = self.elsewhere.pid().to_string();
@@ -175,11 +174,9 @@ impl Room {
                 if copy {
                     let (from, to) = (self.machines[0].path("/etc/ha.d"), self.machines[1].path("/etc"));
                     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-                    copied = true;
                 }
             }
         }
-        assert!(copied, "the page has the line {COPY}");
     }
 
     fn type_until(&self, number: usize, text: &str, shown: Option<&str>) {
@@ -203,7 +200,7 @@ impl Room {
         assert!(good, "on {who}:\n{text}\n{ended:?}\n{}", log(&self.machines));
     }
 
-    /// The page of whoever has the address, as this machine sees it.
+    /// The page at the service address, as this machine sees it.
     fn served(&self, to: usize) -> Vec<u8> {
         typed(&self.machines[to], "curl -s -m 1 http://192.168.1.236/").stdout
     }
@@ -230,6 +227,7 @@ fn a_pair_is_looked_after_as_the_page_says() {
         assert!(machine.run(&["umount", &format!("/srv/{PACKAGE}")]).status.success());
         std::fs::copy(&later, machine.path(&format!("/srv/{PACKAGE}"))).unwrap();
     }
+    room.follow("monitoring.md");
     room.follow("operate.md");
     assert!(comes(|| room.served(1) == b"beta\n"), "systole is removed from alpha, and beta has the service");
 }

@@ -28,6 +28,7 @@ mod order;
 mod pair;
 mod peers;
 mod pictures;
+mod provider;
 mod reach;
 mod reconcile;
 mod recording;
