@@ -54,7 +54,7 @@ fn options() -> Result<FailoverOptions> {
         Some(word) => PathBuf::from(word.trim_start_matches("into=")),
         None => built.join("failover"),
     };
-    // Of one build, whatever is built meanwhile.
+    // All runs use one build, whatever is built meanwhile.
     let program = take(&mut words, |word| word.starts_with("program="));
     let program = program.as_deref().map_or(env!("CARGO_BIN_EXE_systole"), |word| word.trim_start_matches("program="));
     // Only the whole comparison is published.

@@ -30,7 +30,7 @@ pub struct Looked {
 pub fn look(paths: &Paths) -> Looked {
     let sources = surroundings::sources(paths);
     let (found, files) = try_these(paths, sources.clone());
-    // Who has taken them all away wants no node here.
+    // An administrator who removed all three files wants no node here.
     let begun = paths.config_dir.is_some() || paths.nothing_written().is_none();
     let files = files.or_else(|why| {
         if !begun {
@@ -76,7 +76,7 @@ fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {
     Some(Ok(SourceFile { path, text: text.into(), mode: 0o600, uid: rustix::process::geteuid().as_raw() }))
 }
 
-/// For whoever looks after the node.
+/// The explanation for the administrator.
 fn instead(found: &[Diagnostic], why: &str, paths: &Paths) -> String {
     let errors: Vec<&Diagnostic> = found.iter().filter(|found| found.severity == Severity::Error).collect();
     // What is missing in a file mostly stands in a line that is misspelt.

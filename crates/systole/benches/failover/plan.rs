@@ -120,7 +120,7 @@ pub fn cores() -> usize {
 pub fn abreast(company: Company, profile: Option<Profile>, cores: usize) -> usize {
     let labs = match (company, profile) {
         (Company::Alone, _) => 1,
-        // A beat that comes 20 ms late for want of a processor would count against its product.
+        // A beat that comes 20 ms late on busy processors would count against its product.
         (Company::Scripts, _) | (_, Some(Profile::Fast)) => cores,
         (Company::Others, _) => cores * 5 / 2,
     };
@@ -146,7 +146,7 @@ fn minutes(plan: &[Planned], results: &Results, cores: usize) -> u64 {
     seconds.sum::<u64>().div_ceil(60)
 }
 
-/// Shared evenly, as whoever is free takes the next; but no case is shared.
+/// Cases spread evenly, as each free lab takes the next. A single case is never split.
 fn stage_seconds(abreast: usize, stage: &[Planned], results: &Results) -> u64 {
     let lacking: Vec<&Planned> = stage.iter().filter(|planned| planned.lacking(results) > 0).collect();
     let setups: BTreeSet<Setup> = lacking.iter().map(|planned| planned.setup).collect();

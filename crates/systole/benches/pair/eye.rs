@@ -115,7 +115,7 @@ impl Shared {
     }
 
     fn watch(&self, mut beats: UdpLink, arp: &OwnedFd, keys: &Keys) {
-        // An ordinary thread: a real-time one would take the processor from whoever announces, frame by frame.
+        // An ordinary thread: a real-time one would take the processor from the announcer, frame by frame.
         while !self.ending.load(Ordering::SeqCst) {
             let mut fds = [
                 PollFd::from_borrowed_fd(beats.as_fd(), PollFlags::IN),

@@ -94,8 +94,8 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     heart::run(heart::Start { configuration, keys, paths: paths.clone(), log, record, accepted: sources, instead })
 }
 
-/// The installation enables the node, and a machine boots before somebody has written its files: no complaint. Whoever starts it later
-/// hears what is missing. Where somebody has named a directory, files are expected there.
+/// The installation enables the node, and a machine boots before somebody has written its files: no complaint. A later start by hand
+/// reports what is missing. Where somebody has named a directory, files are expected there.
 fn passed_over(paths: &Paths) -> Option<ExitCode> {
     let why = paths.nothing_written().filter(|_| paths.config_dir.is_none())?;
     let manager = Notifier::from_environment().ok().flatten()?;
@@ -104,7 +104,7 @@ fn passed_over(paths: &Paths) -> Option<ExitCode> {
         return None;
     }
     eprintln!("systoled: not started: {why}");
-    // To systemd whoever ends before it was ready has failed.
+    // To systemd, a service that ends before it is ready has failed.
     manager.say(&[Notice::Status(&why), Notice::Ready]).ok()?;
     Some(ExitCode::from(NO_FILES))
 }

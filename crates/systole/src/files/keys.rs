@@ -16,7 +16,7 @@ pub struct OfNode {
     pub unkept: Option<String>,
 }
 
-/// Reads the keys of this node, and keeps them as accepted. Whoever else may read or change the file has them too, so that is refused.
+/// Reads the keys of this node, and keeps them as accepted. A file that other users may read or change is refused.
 ///
 /// # Errors
 /// As [`of_file`].

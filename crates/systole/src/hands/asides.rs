@@ -9,7 +9,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 /// `Lines` with this number are asides; no question has it.
 const UNASKED: u64 = 0;
-/// Once more after so long, as any message may be lost.
+/// The pause before a message is repeated, as any may be lost.
 const AGAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -21,8 +21,8 @@ pub type Known = Option<(Instant, Box<Status>)>;
 /// Acts that may wait for heart at once; one for each connection, and some whose asker went away.
 const ACTS: usize = 128;
 
-/// At most one status is under way: who asks meanwhile gets the same answer, so a heart that does not answer
-/// is not buried under questions.
+/// At most one status request is under way. Later callers share its answer, so a hung heart is not buried
+/// under requests.
 #[derive(Debug)]
 pub struct Asks {
     next: u64,
@@ -62,7 +62,7 @@ impl Asks {
         Some((id, ask))
     }
 
-    /// Gives the answer to whoever waits for it; false when nobody asked that.
+    /// Gives the answer to the callers that wait for it; false when nobody asked that.
     pub fn answered(&mut self, id: AskId, answer: Answer) -> bool {
         if self.status == Some(id) {
             self.status = None;

@@ -1,5 +1,5 @@
 //! The way back of `systole drill`: written down before each step, and gone again when everything is as it was. A drill that was
-//! killed halfway is put right by whoever starts next, the command or this daemon. Not here: the drill itself (ctl/drill).
+//! killed halfway is put right by whichever starts next: the command or this daemon. Not here: the drill itself (ctl/drill).
 
 use super::asks::Request;
 use super::work::Report;
@@ -74,7 +74,7 @@ impl Book {
 
 /// Finishes what a killed drill has begun.
 pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, notes: UnboundedSender<Report>) {
-    // Whoever has the book goes back by himself.
+    // The process that holds the book goes back by itself.
     let Ok(Some(mut book)) = Book::open(&run_dir) else { return };
     let Some(back) = book.read() else { return };
     let WayBack { group, node } = &back;
@@ -91,7 +91,7 @@ pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, note
         }
         tokio::time::sleep(AGAIN).await;
     }
-    // Whoever is told so moves it, or leaves it there.
+    // After this warning, moving it is up to the operator.
     let _ = book.clear();
     let text =
         format!("A drill was interrupted, and {group} cannot go back to {node} ({said}): systole move {group} {node}");

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 /// In the state directory, as what matters most is what was before the power went.
 const FILE: &str = "history";
 const KEPT: usize = 400;
-/// Of one sentence, in bytes.
+/// The longest sentence, in bytes.
 const TEXT: usize = 300;
 /// Entries told to another node.
 const TOLD: usize = 150;
@@ -75,7 +75,7 @@ impl History {
     pub fn told(&self, at_ms: u64, fact: &Fact) {
         let Some((_, text)) = self.words.of(fact) else { return };
         let mut known = locked(&self.known);
-        // Whose file was lost begins above whatever the others remember of it.
+        // A node whose file was lost begins above whatever the others remember of it.
         let number = known.entries.back().map_or(at_ms / 1000, |last| last.number + 1);
         let heard = known.heard.clone();
         known.entries.push_back(Entry { number, at_ms, text: clean(&text, TEXT), heard });
@@ -98,7 +98,7 @@ impl History {
         true
     }
 
-    /// The newest entries, for whoever asks.
+    /// The newest entries.
     pub fn story(&self) -> Story {
         let known = locked(&self.known);
         let skipped = known.entries.len().saturating_sub(TOLD);

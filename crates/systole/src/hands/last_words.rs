@@ -39,7 +39,8 @@ pub async fn say(begin: &Begin, messages: Vec<Message>) -> Result<(), String> {
     let begin = begin.clone();
     let said = tokio::task::spawn_blocking(move || {
         nobody_beats(&begin.run_dir)?;
-        // The same file that heart read. Whoever changed it meanwhile is not believed, and has lost nothing.
+        // The same file that heart read. If it has changed meanwhile, the peer refuses the goodbye, which
+        // does no harm.
         let keys = keys::of_file(&begin.configuration.directory.join("authkeys"))?;
         send(&begin, &keys, &messages)
     });

@@ -74,7 +74,7 @@ pub async fn succeeded(run_dir: &Path, before: u32, within: Duration) -> bool {
             sleep(LOOK).await;
         }
     };
-    // Systemd waits for whoever is left, and then ends him by force.
+    // Systemd waits for the remaining processes, and then kills them.
     let ended = async {
         match signal(SignalKind::terminate()) {
             Ok(mut terminated) => drop(terminated.recv().await),

@@ -1,4 +1,4 @@
-//! What the main loop needs of whoever runs the resources; a trait so that the loop can be tested by a script.
+//! What the main loop needs of the executor; a trait so that the loop can be tested by a script.
 //! Not here: how a resource is run (executor).
 
 use super::services::Noted;
@@ -36,7 +36,8 @@ pub enum Report {
     /// Something is amiss here until `Mended` says the same words.
     Found(Finding),
     Mended(String),
-    /// Who else answers for addresses of this node now; each list replaces the one before.
+    /// Other machines that answer for addresses of this node now; each list replaces the one
+    /// before.
     Rivals(Vec<Rival>),
     /// Addresses that are held without a lifetime, as the kernel refused it; likewise.
     Fixed(Vec<Fixed>),
@@ -50,7 +51,8 @@ pub enum Report {
 pub trait Work {
     /// Begins it; a job's end and an answer of the wire are reported.
     fn carry_out(&mut self, errand: Errand);
-    /// Nothing of these groups is stopped for so long when heart is gone; none named: all.
+    /// If heart goes, nothing of these groups is stopped within `span`. An empty list means all
+    /// groups.
     fn spare(&mut self, groups: &[GroupId], span: Duration);
     /// How long something is spared yet.
     fn spares_for(&self) -> Option<Duration>;

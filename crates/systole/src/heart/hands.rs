@@ -136,7 +136,7 @@ impl Hands {
     }
 
     /// Queues one line, which leaves with the next [`Hands::send`]: what one input brings is one write, so that hands sees
-    /// all of it at once. Without a child it is lost: whoever comes next is told the present, not the past.
+    /// all of it at once. Without a child it is lost: the next child is told the present, not the past.
     pub fn say(&mut self, line: &ToHands) {
         // A hands that comes later must know it too.
         match line {
@@ -168,7 +168,7 @@ impl Hands {
         self.socket.as_ref().map(|_| self.life)
     }
 
-    /// It did not answer for so long: the next one may.
+    /// Hands has not answered for `for_ns`; a new one may.
     pub fn hangs(&mut self, for_ns: u64) {
         let seconds = for_ns / 1_000_000_000;
         self.note = Some(format!("The process that runs the resources did not answer for {seconds} s and was killed."));

@@ -1,4 +1,4 @@
-//! Who this node is in this life, by what lies in the state directory (crate::state), the wall clock and chance. Read and written before heart becomes real-time.
+//! The identity of this node in this life, from the state directory (crate::state), the wall clock and chance. Read and written before heart becomes real-time.
 
 use crate::state::{self, Directory, Store, Writer};
 use std::path::Path;

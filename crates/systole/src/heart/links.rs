@@ -1,4 +1,4 @@
-//! The interfaces of this machine as the kernel's events tell of them: who has which name, and who has a carrier.
+//! The names and carriers of this machine's interfaces, from the kernel's events.
 //! Not here: hearing the events, what follows from them.
 
 use crate::media::background::{Background, Bell};

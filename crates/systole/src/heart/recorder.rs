@@ -53,7 +53,7 @@ impl Recorder {
         self.say(hands, &Entry::Turn(turn));
     }
 
-    /// Hands could not write, and left out so many lines.
+    /// Hands could not write, and left out `lost` lines.
     pub fn again(&mut self, lost: u64) {
         self.afresh = true;
         self.lost += lost;

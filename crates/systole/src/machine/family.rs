@@ -113,7 +113,8 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// `before`: who lived before the start. `may_be`: whether a unit can be that of the script.
+    /// `before`: the processes that lived before the start. `may_be`: whether a unit can be that of
+    /// the script.
     pub fn since(before: &BTreeSet<(i32, u64)>, may_be: impl Fn(&str) -> bool) -> Orphans {
         let is_new = |kin: &Kin| !before.contains(&(kin.pid, kin.started));
         let new: BTreeMap<i32, Kin> = Kin::all().into_iter().filter(is_new).map(|kin| (kin.pid, kin)).collect();

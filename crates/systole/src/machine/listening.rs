@@ -1,4 +1,4 @@
-//! Who listens on a port of this machine, in the network of whoever asks.
+//! The processes that listen on a port, in the caller's network namespace.
 //! Not here: what the process is.
 
 use super::family::Kin;
@@ -59,8 +59,8 @@ pub fn has(pid: i32, sockets: &[String]) -> bool {
         .any(|link| sockets.iter().any(|one| link.as_os_str() == &**one))
 }
 
-/// How often the processes that listen there have been given a processor: who lives runs when somebody asks. Nothing where none is
-/// seen, or one of them waits for its turn on a busy machine.
+/// How often the processes that listen there have been given a processor: a live server runs when a request comes. Nothing where
+/// none is seen, or one of them waits for its turn on a busy machine.
 pub fn turns(at: SocketAddr) -> Option<u64> {
     let sockets = sockets(at);
     let listen = Kin::all().into_iter().filter(|kin| has(kin.pid, &sockets));
@@ -73,7 +73,7 @@ pub fn turns(at: SocketAddr) -> Option<u64> {
     all.filter(|turns| !turns.is_empty()).map(|turns| turns.iter().sum())
 }
 
-/// Of one thread, by its `status`; nothing while it waits for a processor.
+/// The count of one thread, from its `status`; nothing while it waits for a processor.
 fn turns_of(status: &str) -> Option<u64> {
     let value = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let count = |name| value(name).and_then(|count| count.parse::<u64>().ok());

@@ -32,7 +32,7 @@ fn is_deaf(text: &str) -> bool {
     !lines.any(may_know)
 }
 
-/// Does this line know the question, or whoever does?
+/// Does this line handle `status`, or pass it to something that may?
 fn may_know(line: &str) -> bool {
     let lower = line.to_ascii_lowercase();
     let says = ["status", "monitor"].iter().any(|word| lower.contains(word));

@@ -7,7 +7,7 @@ use systole_config::{Configuration, Medium};
 use systole_core::{NodeName, Refusal};
 use systole_wire::bears_name;
 
-/// A node has so many addresses here at most; more are not kept.
+/// The most addresses that are kept for one node.
 const ADDRESSES_MAX: usize = 8;
 /// Of each node no more is passed on than one frame in so long, or in a keepalive where that is less.
 const PAUSE_NS: u64 = 100_000_000;
@@ -67,15 +67,17 @@ impl Senders {
         senders.flat_map(|sender| &sender.addresses).copied().collect()
     }
 
-    /// Whose refused datagram that is. Of a flood only some are passed on, as each one makes the core look around.
+    /// Finds the node that a refused datagram came from. Of a flood only some are passed on, as each one makes the
+    /// core look around.
     pub fn of_datagram(&mut self, bytes: &[u8], from: IpAddr, why: Refusal, now_ns: u64) -> Option<Refused> {
-        // Several clusters may share a port: who writes another name is somebody else, also at a known address.
+        // Several clusters may share a port: a sender with another name is somebody else, also at a known
+        // address.
         let sender = self.others.iter_mut().find(|sender| bears_name(bytes, &sender.node))?;
         let placed = sender.addresses.contains(&from);
         sender.pass(why, placed, now_ns, self.pause_ns)
     }
 
-    /// Whose refused frame of a serial line that is: with one other node, nobody else is at its end.
+    /// Finds the node that a refused serial frame came from: in a pair it can only be the peer.
     pub fn of_line(&mut self, why: Refusal, now_ns: u64) -> Option<Refused> {
         let [only] = self.others.as_mut_slice() else { return None };
         only.pass(why, true, now_ns, self.pause_ns)

@@ -10,9 +10,10 @@ use systole_wire::{Frame, Keys, Reject, TextStream, Verified};
 /// Nothing is put into the kernel's queue while the line needs longer for what is there: a beat that waits here can still make
 /// room for a newer one.
 const QUEUE_MS: u32 = 50;
-/// While the queue is full, look again after so long.
+/// The time between looks at a full queue.
 const LOOK_AGAIN_NS: u64 = 20_000_000;
-/// A line that takes nothing for so long is stuck: nobody reads, or the flow control lines are not wired.
+/// A line that takes nothing for this long is stuck: nobody reads, or the flow control lines are not
+/// wired.
 const STUCK_NS: u64 = 3_000_000_000;
 /// What a message is to a line on which everything has to wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -34,7 +34,7 @@ pub struct Record {
     /// Milliseconds since 1970.
     pub at_ms: u64,
     pub why: String,
-    /// Whose silence, release or goodbye allowed it.
+    /// The node whose silence, release or goodbye allowed it.
     pub from: Option<NodeName>,
     /// Why the verdict on that node did not come before deadtime, or that it did.
     pub limit: Option<Verdict>,

@@ -1,4 +1,4 @@
-//! What became of a notice, for whoever asked whether it arrives.
+//! What became of a test notice.
 //! Not here: the ways (deliver.rs).
 
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use super::decision::{Mark, Record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Of one group, since the machine started.
+/// The counts of one group since the machine started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tally {

@@ -1,5 +1,5 @@
-//! The files by which the daemon runs, as it accepted them: whoever spoils one later finds the good one here, and so does the next
-//! daemon. Only root may read the copy of authkeys, as the file itself.
+//! Copies of the configuration that the daemon accepted. If a file is spoilt later, the administrator and the next daemon find the
+//! good one here. Only root may read the copy of authkeys, as the file itself.
 //! Not here: whether a file is good (systole-config), by which a daemon starts (files.rs).
 
 use super::{Directory, Found, Store, Writer};

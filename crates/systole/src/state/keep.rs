@@ -76,7 +76,7 @@ fn keep_peers<D: Disk>(
         return Ok(());
     }
     if damage.is_some() {
-        // Only for whoever wants to look at it; the numbers matter more.
+        // The damaged file is kept only for inspection; the numbers matter more.
         let _ = store.set_aside(PEERS);
     }
     store.replace(PEERS, peers::text(&wanted).as_bytes())?;

@@ -1,6 +1,6 @@
-//! The file `peers`: how far each peer was heard, so that a recording of before is refused after a restart, and what it could
-//! not stop, so that nobody takes that for its silence.
-//! A number too high would refuse the peer itself, so each line carries a checksum. Not here: when it is written.
+//! The file `peers`: how far each peer was heard, so that a replay of older frames is refused after a restart, and what it
+//! could not stop, so that nobody takes that for its silence. A number too high would refuse the peer itself, so each line
+//! carries a checksum. Not here: when it is written.
 
 use super::forms::{sealed, unsealed};
 use super::{Disk, Found, PEERS, Store};

@@ -14,7 +14,7 @@ pub type Day = u64;
 /// What was observed, by node and day.
 pub type Book = BTreeMap<NodeName, BTreeMap<Day, Observed>>;
 
-/// So many days count, today among them.
+/// The number of days that count, including today.
 const DAYS: u64 = 7;
 /// More names than any cluster has are none of a daemon of ours.
 const NAMES_MAX: usize = 256;

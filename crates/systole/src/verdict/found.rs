@@ -6,7 +6,8 @@ use crate::exit;
 use crate::protocol::{Finding, Fixed, Found, Service, ServiceState};
 use systole_core::Status;
 
-/// Everything amiss in a picture of heart and in one of hands, worst first. Who shows or tells a status begins here.
+/// Everything amiss in a picture of heart and in one of hands, worst first. All code that shows or tells a status
+/// begins here.
 pub fn troubles(status: &Status, age_ms: u64, found: &Found) -> Vec<Trouble> {
     let mut all = super::troubles(status, age_ms);
     all.extend(found.rivals.iter().map(wire::trouble));

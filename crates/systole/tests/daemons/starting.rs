@@ -128,7 +128,7 @@ fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_
     assert!(throwaway::soon(|| in_status("/etc/ha.d/haresources is missing")), "{}", said(&systemd));
     becomes(&systemd, "haproxy", "ActiveState", "active");
 
-    // Whoever takes all of them away wants no node here.
+    // An administrator who takes all of them away wants no node here.
     good(&systemd, "systemctl stop systoled");
     good(&systemd, "rm -r /etc/ha.d");
     assert!(!run(&systemd, "systemctl start systoled").status.success());

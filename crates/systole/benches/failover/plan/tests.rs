@@ -53,7 +53,7 @@ fn what_is_watched_goes_profile_by_profile_and_all_products_have_the_same_scenar
         [Peer::Systole, Peer::Heartbeat, Peer::Keepalived, Peer::Pacemaker]
     );
     assert!(first.iter().all(|planned| planned.scenario.word == "stopped-5"));
-    // Each goes on in its own lab, whoever is through first.
+    // Each goes on in its own lab, whichever finishes first.
     for planned in first.iter().rev() {
         let second = next(&mut waiting, Some(planned.setup)).unwrap();
         assert_eq!((second.setup, second.scenario.word), (planned.setup, "loss-20"));

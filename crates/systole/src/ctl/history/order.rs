@@ -1,5 +1,5 @@
-//! Events of several nodes in one order: what a node had heard of before something happened there stands before it. Only between
-//! events of nodes that did not hear each other the clocks decide, less what they differ by today.
+//! Events of several nodes in one order: an event comes after everything that its node had heard by then. Only between events of
+//! nodes that did not hear each other the clocks decide, less what they differ by today.
 //! Not here: the page.
 
 use crate::protocol::{Entry, StoryOf};

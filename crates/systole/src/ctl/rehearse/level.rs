@@ -27,7 +27,7 @@ pub enum Reached {
     Changed,
     /// They cannot be read, or make no cluster.
     Unknown,
-    /// Nobody has derived it yet, and whoever asked does not want to wait for it.
+    /// It is not derived yet, and the caller does not want to wait.
     Pending,
 }
 

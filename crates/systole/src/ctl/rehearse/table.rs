@@ -6,7 +6,7 @@ use crate::text::clean;
 use std::fmt::Write as _;
 use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Stands, Summary, sentence, span};
 
-/// Without `--pairs` so many pairs are shown.
+/// The number of pairs shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
 const HEADINGS: [(Kind, &str); 4] = [
     (Kind::Path, "One path: a cable, a switch, a medium, one direction of it"),

@@ -1,4 +1,4 @@
-//! Who may look: on loopback everybody of this machine, elsewhere who knows the word of the token file.
+//! Access to the page: open on loopback, by token elsewhere.
 //! Not here: accounts. A site that has them puts its own proxy before this.
 
 use hyper::header::{AUTHORIZATION, COOKIE, HOST};

@@ -1,4 +1,5 @@
-//! How long each operation of a service may take, by whoever knows it: the files, the agent itself, its kind.
+//! How long each operation of a service may take, according to the configuration, the agent itself, or its
+//! kind.
 //! Not here: what follows when it takes longer.
 
 use super::{Action, Agent, Failure, Kind};

@@ -45,7 +45,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 const FAILED_STOP: Duration = Duration::from_secs(3);
 /// A page that takes longer is no page.
 const PAGE_LIMIT: Duration = Duration::from_secs(5);
-/// What was started gives a good answer after so long, unless the files say that its start takes longer.
+/// The time that a started service has for its first good answer, unless the configuration gives it
+/// more.
 const SETTLING: Duration = Duration::from_secs(10);
 
 /// What `status` found.
@@ -71,7 +72,7 @@ pub enum State {
 pub struct Failure {
     /// A sentence for people that begins after the resource's name.
     pub why: String,
-    /// Somebody else ended its process, as the kernel for want of memory, or a script: that proves nothing against it.
+    /// Its process was killed from outside, by the OOM killer or a script. That proves nothing against the service.
     pub killed: bool,
 }
 

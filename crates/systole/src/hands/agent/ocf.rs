@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// Reading the metadata may take so long; they all state 5 s themselves.
 const METADATA_LIMIT: Duration = Duration::from_secs(5);
-/// Where that failed, as on a machine that is still booting, it is tried again after so long.
+/// The pause before another try where that failed, as on a machine that is still booting.
 const METADATA_AGAIN: Duration = Duration::from_secs(60);
 /// How often most of them want to be asked.
 const USUAL_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,9 +1,9 @@
 //! One run of an agent: its own process group, an environment from scratch, a deadline, bounded output.
 //! Not here: what the answer of an agent means.
 //!
-//! The process is attended by a task of its own. Whoever asked may lose interest at any moment (a newer job);
-//! the task notices, kills the whole family and keeps the group's turn until the family is dead, so the next
-//! job of that group never runs beside the remains of the last one.
+//! The process is attended by a task of its own. The caller may lose interest at any moment, when a newer job
+//! comes. The task then kills the whole family and keeps the group's turn until it is dead. So the next job
+//! never runs beside the remains of the last one.
 
 use crate::hands::agent::capture::Capture;
 use crate::hands::agent::orphans::Noted;
@@ -118,8 +118,8 @@ impl Call {
         told.await.unwrap_or_else(|_| Err(lost(program)))
     }
 
-    /// Starts it, in a thread of its own: a disk that does not answer keeps whoever starts a program that lies there. Where it does
-    /// not begin it is told why; what comes up after the deadline all the same is killed, and has the group's turn for a while.
+    /// Starts it in a thread of its own, because starting a program from a dead disk blocks. Where it does not begin it is told
+    /// why; what comes up after the deadline all the same is killed, and has the group's turn for a while.
     async fn begin<T>(self, turn: OwnedMutexGuard<()>, mut tell: Tell<T>) -> Option<(Attended, Tell<T>)> {
         let (program, deadline) = (self.program.display().to_string(), self.deadline);
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());

@@ -22,7 +22,8 @@ use tokio::time::Instant;
 const DYING: Duration = Duration::from_secs(2);
 /// How often it is looked at meanwhile.
 const LOOK: Duration = Duration::from_millis(100);
-/// So often is it believed: for one start and its repetition. Then the other node has had its try.
+/// How often a denial is believed: for one start and its repetition. Then the other node has had
+/// its try.
 const DENIALS: u32 = 2;
 
 /// A script with the arguments that precede the action.
@@ -46,7 +47,7 @@ pub struct Script {
     denies: AtomicI32,
     /// What its last start here may have left alive.
     left: Mutex<Option<Orphans>>,
-    /// So many starts in a row left nobody alive, and it denied after each.
+    /// The number of starts in a row that left no process and were followed by a denial.
     denials: AtomicU32,
 }
 

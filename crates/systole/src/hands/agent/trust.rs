@@ -1,4 +1,4 @@
-//! Who may change what runs as root.
+//! Checks that only root can change what runs as root.
 //! Not here: running it.
 
 use std::path::Path;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use systole_core::{Event, LinkName};
 use tokio::sync::mpsc;
 
-/// One side: node `me` of alpha and beta with so many groups.
+/// One side: node `me` of alpha and beta with `groups` groups.
 fn side(me: &str, groups: usize) -> (Arc<Comparing>, mpsc::UnboundedReceiver<ToHeart>) {
     // Nothing is written while nothing has happened.
     side_in(tempfile::tempdir().unwrap().path(), me, groups)

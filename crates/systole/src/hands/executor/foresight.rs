@@ -1,4 +1,4 @@
-//! Now and then each service is looked at as if it had to be started here in a moment: who could not take over is told so by day.
+//! Checks now and then whether each service could start here, so that a node which could not take over says so in time.
 //! Not here: how a service is looked at (agent/startable).
 
 use super::Shared;

@@ -9,7 +9,7 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A syslog daemon that takes nothing for so long loses the line.
+/// A syslog daemon that takes nothing for this long loses the line.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The number of a facility of ha.cf's `logfacility`; `None` for an unknown word.

@@ -194,7 +194,7 @@ impl Apache {
     }
 }
 
-/// The number in the pid file, whoever that is now.
+/// The number in the pid file, which may belong to another process by now.
 fn written_pid(layout: &Layout) -> Option<Pid> {
     std::fs::read_to_string(&layout.pid_file).ok()?.trim().parse().ok().and_then(Pid::from_raw)
 }

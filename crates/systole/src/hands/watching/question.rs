@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 const LINE_MAX: usize = 1024;
 /// Of a page so much is searched for its word.
 const PAGE_MAX: u64 = 256 * 1024;
-/// The beginning of a TLS 1.2 conversation without a name: whoever speaks TLS answers it, with a handshake or an alert.
+/// The beginning of a TLS 1.2 conversation without a name: every TLS server answers it, with a handshake or an alert.
 const CLIENT_HELLO: [u8; 52] = {
     let mut hello = [0x5a; 52];
     // Record: handshake, TLS 1.0, 47 bytes. Handshake: client hello, 43 bytes, TLS 1.2.

@@ -22,7 +22,7 @@ pub struct LastWords {
 }
 
 /// A takeover of a thousand groups changes the words a thousand times, and to make them is slow for heart and slower for hands. So
-/// they rest for so many times what they took; with a few groups that is nothing.
+/// they rest for this multiple of the time they took. With a few groups that is negligible.
 const REST: u64 = 50;
 
 impl LastWords {

@@ -49,7 +49,7 @@ impl Heart {
 
     /// Says something of hands to the hands of another node. Only on networks: on a serial line it would hold up the beats.
     pub(super) fn say_lines(&mut self, to: NodeName, body: Body) {
-        // Whoever has said goodbye is gone; another word of it would sound like a life.
+        // After its goodbye a node stays silent: another message would make it seem alive.
         if self.core.has_said_goodbye() {
             return;
         }

@@ -1,4 +1,4 @@
-//! When this node itself stood still for so long that the silence of others proves nothing.
+//! Stalls of this node that are too long for the silence of others to prove anything.
 //! Not here: what follows (core).
 
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Who knows the name of this machine. Told by the files that the C library reads; nobody is asked.
+//! Where the name of this machine is resolved. Told by the files that the C library reads; nobody
+//! is asked.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Calls that fail: once, from some moment on, for want of room. The value counts as not written, or is written.
+//! Calls that fail: once, from some moment on, or on a full disk. The value counts as not written, or is
+//! written.
 
 use super::{Count, GENERATION, LIFE, Medium, Model, NEW, OLD, PEERS, Trouble, UUID};
 use super::{heard, known, lived, run, start, starts_above, with};

@@ -68,8 +68,8 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
         let [env, fds, args] = NOTES.map(|path| std::fs::read_to_string(member.node.disk(path)).unwrap());
         assert!(!env.contains("evil"), "{env}");
         assert!(env.lines().any(|line| line == "HA_FUNCS=/etc/ha.d/shellfuncs"), "{env}");
-        // Standard input, output and error; 255 is the script itself, which bash reads. What whoever started the
-        // test left open is in every program here, so a plain one shows it.
+        // Standard input, output and error; 255 is the script itself, which bash reads. Every program here
+        // inherits what the test's parent left open, so a plain one shows those descriptors.
         let plain = member.node.sh("find /proc/$$/fd -type l -printf '%f %l\\n'").unwrap().out;
         for line in fds.lines().filter(|line| !plain.lines().any(|other| other == *line)) {
             let (number, what) = line.split_once(' ').unwrap();

@@ -102,7 +102,7 @@ fn field(kind: &str, name: &str, value: &str) -> Vec<u8> {
     format!("{}:{inner},", inner.len()).into_bytes()
 }
 
-/// Fields of a beat that would be in order, but for what is put in front.
+/// The fields of a valid beat, with `front` put before them.
 fn beat_with(front: &[u8]) -> Vec<u8> {
     let names = [("t", "status"), ("src", "alpha"), ("seq", "1"), ("hg", "1"), ("ts", "6ab13b80"), ("st", "active")];
     let fields: Vec<u8> = names.iter().flat_map(|(name, value)| field("0", name, value)).collect();

@@ -1,5 +1,5 @@
-//! Every frame that passes the switch, and the serial line, kept for `systole decode` and for the eyes of whoever reads
-//! a failure. Not here: what the frames should be.
+//! Every frame that passes the switch, and the serial line, kept for `systole decode` and for the report of a failed
+//! test. Not here: what the frames should be.
 
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with, sockopt};

@@ -9,9 +9,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// So many pages a second each browser asks for.
+/// The requests of each browser in a second.
 const PAGES: u32 = 50;
-/// After so many failures there is enough to look at.
+/// After this many failures there is enough to look at.
 const FAILURES_MAX: usize = 5;
 
 /// An outage of our making that is worth a look, though no failure.

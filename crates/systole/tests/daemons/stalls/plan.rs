@@ -11,7 +11,7 @@ const SPAN_MAX: f64 = 30.0;
 pub struct Dice(u64);
 
 impl Dice {
-    /// Of stop `number`, whoever makes it and whatever was made before.
+    /// The dice of stop `number`, independent of the pair that makes it and of earlier stops.
     pub fn new(seed: u64, number: u32) -> Dice {
         let mut dice = Dice((seed ^ (u64::from(number) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1));
         // The first few still look like the seed.

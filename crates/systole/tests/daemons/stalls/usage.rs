@@ -36,7 +36,7 @@ impl Usage {
         }
     }
 
-    /// Is it no more than `before`, but for the slack of memory?
+    /// Is it no more than `before`, apart from the slack of memory?
     pub fn is_as(&self, before: &Usage) -> bool {
         let same = |usage: &Usage| (usage.processes, usage.files, usage.threads, usage.states);
         same(self) == same(before) && self.memory_kib <= before.memory_kib + MEMORY_SLACK_KIB

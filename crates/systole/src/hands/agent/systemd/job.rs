@@ -9,7 +9,7 @@ use zbus::{Message, OwnedObjectPath, Proxy};
 
 /// The signal of the end can be lost, as around `systemctl daemon-reexec`: so often it is asked whether the job is still there.
 const LOOK: Duration = Duration::from_secs(2);
-/// While systemd executes itself anew it answers nobody; so many looks in a row may fail.
+/// While systemd executes itself anew it answers nobody; this many looks in a row may fail.
 const LOOKS: u32 = 15;
 
 /// Queues a job and waits for its result.

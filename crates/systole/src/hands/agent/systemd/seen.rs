@@ -6,11 +6,11 @@ use super::processes;
 use std::collections::{BTreeSet, HashMap};
 use zbus::{OwnedObjectPath, OwnedVariant};
 
-/// Whose start follows from its start.
+/// The units that its start starts.
 const STARTS: &[&str] = &["Requires", "BindsTo", "Wants", "Upholds"];
-/// Whose start starts it.
+/// The units whose start starts it.
 const STARTED_BY: &[&str] = &["RequiredBy", "BoundBy", "WantedBy", "UpheldBy"];
-/// Whose stop follows from its stop: PartOf, BindsTo and Requires, seen from the other end.
+/// The units that stop with it: PartOf, BindsTo and Requires, seen from the other end.
 const STOPS: &[&str] = &["ConsistsOf", "BoundBy", "RequiredBy"];
 /// What it starts when that is needed, and what starts it so: sockets, timers, paths.
 const TRIGGERS: &[&str] = &["Triggers"];
@@ -49,7 +49,7 @@ pub struct Seen {
     pub once: bool,
     /// It stays active without a process: a target, or a service with `RemainAfterExit=`.
     pub stays: bool,
-    /// So often has systemd started it again by itself.
+    /// How often systemd has restarted it by itself.
     pub restarts: u32,
     /// The control group by which alone its processes are known.
     pub group: Option<String>,

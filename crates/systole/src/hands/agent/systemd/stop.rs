@@ -107,7 +107,7 @@ async fn with_dependents(bus: &Bus, whole: Whole, own: Option<&OwnedObjectPath>)
     Ok(found)
 }
 
-/// Whose stop has to follow from that of the unit. What a socket alone has started would serve its clients on.
+/// The units that must stop with this one. What a socket alone has started would serve its clients on.
 async fn followers(bus: &Bus, unit: &Seen) -> zbus::Result<VecDeque<String>> {
     let mut found: VecDeque<String> = unit.stops().cloned().collect();
     let known = BTreeSet::from([unit.name.clone()]);

@@ -16,7 +16,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(10);
 /// systemd itself may be restarted, and its bus with it.
 const REOPEN: Duration = Duration::from_secs(1);
 
-/// Who wants to know how it is.
+/// The callback that is told the unit's state.
 pub type Tell<'a> = &'a (dyn Fn(Option<What>) + Sync);
 
 impl Unit {

@@ -93,7 +93,8 @@ impl Whole {
     }
 }
 
-/// Whom it leaves its work to, if it has no process, and who is stopped with it. Slices, mounts and devices do no work.
+/// For a unit without a process: the units that do its work, and those that stop with it. Slices, mounts and devices do
+/// no work.
 fn delegated(unit: &Seen) -> Option<(Vec<String>, BTreeSet<String>)> {
     if !unit.stays || !matches!(unit.doing, Doing::Stays | Doing::Rests) {
         return None;
