@@ -65,8 +65,15 @@ impl Client {
     /// The client's network cannot be entered.
     pub fn silence(&self, silent: bool) -> Result<()> {
         let state = if silent { "down" } else { "up" };
-        self.namespace.run(&["ip", "link", "set", "eth0", state], LIMIT)?.ok("ip link set eth0")?;
-        Ok(())
+        self.run(&format!("ip link set eth0 {state}"))
+    }
+
+    /// Runs a command in its network; blanks separate the words.
+    ///
+    /// # Errors
+    /// The command fails.
+    pub fn run(&self, command: &str) -> Result<()> {
+        self.namespace.run(&command.split(' ').collect::<Vec<_>>(), LIMIT)?.ok(command).map(drop)
     }
 
     /// Process id that `nsenter --net --target` takes.

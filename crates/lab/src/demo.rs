@@ -1,7 +1,7 @@
 //! `systole demo`: the tutorial's pair on this one machine, every failure of the tutorial and more, measured.
 //! Here: the order of the steps and the verdict. Not here: what a step does (steps.rs), how it looks (report.rs).
 
-use crate::stop::Stop;
+use crate::{Pair, Stop};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,6 @@ mod services;
 mod silence;
 mod steps;
 
-use pair::Pair;
 use report::Report;
 
 /// The tutorial's times, as its ha.cf has them.
@@ -82,7 +81,7 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
     report.say("Two machines, nico.test.local (the master) and dracofeu (the slave), are being set up on this one:");
     report.say("namespaces of their own, a switch, a null-modem, a client that asks for the page every 10 ms.");
     report.say("Five more such pairs do the steps that take long, meanwhile.");
-    let mut pair = Pair::new(stop, &options.program).context("the two machines could not be set up")?;
+    let mut pair = Pair::of_tutorial(stop, &options.program).context("the two machines could not be set up")?;
     std::thread::scope(|scope| {
         let others = [Place::Power, Place::Kill, Place::Hang, Place::Stop, Place::Filter].map(|place| {
             let mut report = report.beside();
@@ -103,13 +102,13 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
 
 /// The steps of a place that has machines of its own.
 fn elsewhere(place: Place, options: &DemoOptions, stop: &Stop, report: &mut Report) -> Result<()> {
-    let mut pair = Pair::new(stop, &options.program).context("two more machines could not be set up")?;
+    let mut pair = Pair::of_tutorial(stop, &options.program).context("two more machines could not be set up")?;
     follow(place, &mut pair, report)
 }
 
 /// Brings a pair up as the tutorial has it, without a word about it: that is told where the tutorial does it.
 fn prepared(place: Place, pair: &mut Pair, report: &Report) -> Result<()> {
-    if place == Place::Tutorial || pair.master.daemon.is_some() {
+    if place == Place::Tutorial || pair.alpha.daemon.is_some() {
         return Ok(());
     }
     files::prepare(pair)?;

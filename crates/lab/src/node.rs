@@ -11,6 +11,7 @@ use crate::process::{Finished, Process};
 use crate::stranger::Ear;
 use crate::switch::Port;
 use anyhow::{Context, Result, bail};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -71,13 +72,28 @@ impl Node {
         self.base().join("disk").join(path.trim_start_matches('/'))
     }
 
-    fn log(&self, name: &str) -> PathBuf {
+    /// Writes a file of its disk, and the directories above it. A relative path lies below /etc/ha.d.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn write(&self, path: &str, text: &str, mode: u32) -> Result<()> {
+        let place = self.disk(&Path::new("/etc/ha.d").join(path).to_string_lossy());
+        place.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::fs::write(&place, text).with_context(|| format!("{path} cannot be written"))?;
+        Ok(std::fs::set_permissions(&place, PermissionsExt::from_mode(mode))?)
+    }
+
+    pub(crate) fn log(&self, name: &str) -> PathBuf {
         self.room.scratch.path().join("logs").join(format!("{}-{name}.log", self.name()))
     }
 
-    /// Every boot from now on is watched for who holds the address. Several watches may look for one address each.
-    pub fn watched_by(&mut self, holders: &Arc<Holders>) {
+    /// Has `holders` watch it for an address that it does not hold yet, at once and after each boot.
+    ///
+    /// # Errors
+    /// Its network cannot be entered.
+    pub fn watched_by(&mut self, holders: &Arc<Holders>) -> Result<()> {
         self.watch.push(Arc::clone(holders));
+        self.running.as_ref().map_or(Ok(()), |running| holders.watch(self.name(), &running.namespace))
     }
 
     /// Puts a cable from machine to machine into a second card, now and after each boot.
@@ -262,6 +278,16 @@ impl Node {
     /// The machine is off.
     pub fn processes(&self) -> Result<Vec<Seen>> {
         seen::inside(&self.running()?.namespace)
+    }
+
+    /// The host's ids of its living processes that are `wanted`, in rising order.
+    ///
+    /// # Errors
+    /// The machine is off.
+    pub fn pids(&self, wanted: impl Fn(&Seen) -> bool) -> Result<Vec<u32>> {
+        let mut pids: Vec<u32> = self.processes()?.iter().filter(|p| !p.zombie && wanted(p)).map(|p| p.pid).collect();
+        pids.sort_unstable();
+        Ok(pids)
     }
 
     /// Process id of its first process, for `nsenter --target`.

@@ -88,8 +88,7 @@ impl<'a> Original<'a> {
     /// # Errors
     /// The machine is off.
     pub fn pids(self) -> Result<Vec<u32>> {
-        let all = self.node.processes()?;
-        Ok(all.iter().filter(|seen| !seen.zombie && seen.name == "heartbeat").map(|s| s.pid).collect())
+        self.node.pids(|seen| seen.name == "heartbeat")
     }
 
     /// `cl_status WORDS`.

@@ -28,14 +28,14 @@ pub const LIMIT: Duration = Duration::from_millis(250);
 const PAGE_MAX: usize = 16 * 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
 
-/// Asks until dropped.
-#[derive(Debug)]
+/// Asks until dropped. The default one never asks.
+#[derive(Debug, Default)]
 pub struct Prober {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
     timeline: Mutex<Timeline>,
     ending: AtomicBool,
@@ -58,6 +58,10 @@ impl Prober {
             worker.run(target, period);
         })?;
         Ok(Prober { shared, thread: Some(thread) })
+    }
+
+    pub fn is_asking(&self) -> bool {
+        self.thread.is_some()
     }
 
     /// Asks the timeline something.

@@ -4,7 +4,7 @@
 use crate::stop::Stop;
 use anyhow::{Context, Result, bail};
 use rustix::fd::{AsFd, OwnedFd};
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
@@ -45,6 +45,17 @@ pub(crate) fn finish(stop: &Stop, mut command: Command, limit: Duration) -> Resu
     }
     let status = child.wait()?;
     Ok(Finished { status, out: text(&mut out)?, err: text(&mut err)? })
+}
+
+/// Sends a signal to processes, by their ids on the host. False if it reached none; a child may have ended with its parent.
+pub fn signal(pids: &[u32], signal: Signal) -> bool {
+    let pids = pids.iter().filter_map(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
+    pids.filter(|pid| kill_process(*pid, signal).is_ok()).count() > 0
+}
+
+/// The end of a log.
+pub fn last_lines(text: &str, count: usize) -> String {
+    text.lines().skip(text.lines().count().saturating_sub(count)).collect::<Vec<_>>().join("\n")
 }
 
 fn memory() -> Result<File> {
@@ -141,8 +152,8 @@ impl Process {
     }
 
     /// Does it still run?
-    pub fn running(&mut self) -> bool {
-        matches!(self.outer.try_wait(), Ok(None))
+    pub fn running(&self) -> bool {
+        !matches!(self.stop.wait_fd(self.inner.as_fd(), Duration::ZERO), Ok(true))
     }
 }
 

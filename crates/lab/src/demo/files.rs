@@ -1,11 +1,10 @@
 //! The three files of the tutorial: as it prints them, and as `systole check --fix` corrects them.
 //! Not here: what the pair does with them (steps.rs).
 
-use super::pair::Pair;
 use super::report::Report;
+use crate::Pair;
 use crate::process::Finished;
 use anyhow::{Context, Result, bail};
-use std::os::unix::fs::PermissionsExt;
 
 const FILES: [(&str, &str); 3] = [
     ("ha.cf", include_str!("../../tutorial/ha.cf")),
@@ -16,7 +15,7 @@ const FILES: [(&str, &str); 3] = [
 pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
     write_as_printed(pair)?;
     report.say("  systole check, on the files as the tutorial prints them:");
-    let check = pair.master.node.run(&["systole", "check"])?;
+    let check = pair.alpha.node.run(&["systole", "check"])?;
     let words = format!("{}{}", check.out, check.err);
     report.quote(&words);
     report.checked("the printed files are refused (exit status 2)", check.code() == Some(2));
@@ -26,7 +25,7 @@ pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
     report.say("  systole check --fix:");
     let fix = correct(pair)?;
     report.quote(&format!("{}{}", fix.out, fix.err));
-    for node in [&pair.master.node, &pair.slave.node] {
+    for node in [&pair.alpha.node, &pair.beta.node] {
         let again = node.run(&["systole", "check"])?;
         let good = matches!(again.code(), Some(0 | 1));
         if !good {
@@ -47,18 +46,12 @@ pub fn prepare(pair: &Pair) -> Result<()> {
 }
 
 fn write_as_printed(pair: &Pair) -> Result<()> {
-    for (name, text) in FILES {
-        std::fs::create_dir_all(pair.master.node.disk("/etc/ha.d"))?;
-        let path = pair.master.node.disk(&format!("/etc/ha.d/{name}"));
-        std::fs::write(&path, text)?;
-        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o644))?;
-    }
-    Ok(())
+    FILES.iter().try_for_each(|(name, text)| pair.alpha.node.write(name, text, 0o644))
 }
 
 /// Corrects them on the master, and has the slave have the same.
 fn correct(pair: &Pair) -> Result<Finished> {
-    let (master, slave) = (&pair.master.node, &pair.slave.node);
+    let (master, slave) = (&pair.alpha.node, &pair.beta.node);
     let fix = master.run(&["systole", "check", "--fix"])?;
     std::fs::create_dir_all(slave.disk("/etc/ha.d"))?;
     for (name, _) in FILES {

@@ -2,10 +2,10 @@
 //! Not here: failures of machines, cables and daemons (steps.rs).
 
 use super::PATIENCE;
-use super::pair::Pair;
 use super::report::Report;
+use crate::{Pair, Seen, signal};
 use anyhow::{Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// By kernel event, and Apache's own start: many times what it takes, for a busy machine.
@@ -17,41 +17,29 @@ const HANGS: Duration = Duration::from_secs(24);
 pub fn killed(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let from = Instant::now();
-    signal(&apache(pair)?, Signal::KILL);
+    signal(&pair.alpha.node.pids(Seen::is_apache)?, Signal::KILL);
     mended(pair, report, from, "all processes of Apache killed, restarted in place", AT_ONCE)
 }
 
 pub fn hung(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
-    let old = apache(pair)?;
+    let old = pair.alpha.node.pids(Seen::is_apache)?;
     let from = Instant::now();
     signal(&old, Signal::STOP);
     report.wait(pair.stop(), "another Apache on the master", PATIENCE, || {
-        let now = apache(pair)?;
+        let now = pair.alpha.node.pids(Seen::is_apache)?;
         Ok((!now.is_empty() && now.iter().all(|pid| !old.contains(pid))).then_some(()))
     })?;
     mended(pair, report, from, "Apache hangs (accepts, never answers), restarted in place", HANGS)?;
-    let status = pair.master.node.run(&["systole", "status"])?;
+    let status = pair.alpha.node.run(&["systole", "status"])?;
     report.quote(&status.out);
     report.checked("status says how it failed", status.out.contains("no answer from http://192.168.1.236:80/"));
     Ok(())
 }
 
-fn apache(pair: &Pair) -> Result<Vec<u32>> {
-    let all = pair.master.node.processes()?.into_iter();
-    Ok(all.filter(|process| process.name == "apache2" && !process.zombie).map(|process| process.pid).collect())
-}
-
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids.iter().filter_map(|pid| Pid::from_raw(i32::try_from(*pid).ok()?)) {
-        // A child may have gone with its parent.
-        let _ = kill_process(pid, signal);
-    }
-}
-
 /// Waits until the master serves again, alone, and reports the outage; the slave must not have served meanwhile.
 fn mended(pair: &Pair, report: &mut Report, from: Instant, what: &str, bound: Duration) -> Result<()> {
-    let (master, slave) = (pair.master.name(), pair.slave.name());
+    let (master, slave) = (pair.alpha.name(), pair.beta.name());
     pair.page_of(report, master, from)?;
     pair.steady(report, master, 100)?;
     pair.only_holder(report, master)?;

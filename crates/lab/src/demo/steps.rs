@@ -1,9 +1,9 @@
 //! The steps, one function each: do it, wait for what must come, hand the figures to the report.
 //! Not here: their order and titles (demo.rs), the files (files.rs).
 
-use super::pair::{Member, Pair};
 use super::report::{Report, seconds};
 use super::{DEADTIME, PATIENCE};
+use crate::{Member, Pair, Status};
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -21,7 +21,7 @@ const TOLD: Duration = Duration::from_secs(1);
 const COLD: Duration = Duration::from_secs(2);
 
 pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
-    let (master, slave) = (&pair.master.node, &pair.slave.node);
+    let (master, slave) = (&pair.alpha.node, &pair.beta.node);
     for (here, there) in [(master, slave), (slave, master)] {
         // exec: this very process reads, and nobody else afterwards.
         let reader = here.spawn("cat", &["sh", "-c", "exec cat < /dev/ttyS0"])?;
@@ -42,10 +42,10 @@ pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
 
 pub fn start(pair: &mut Pair, report: &mut Report) -> Result<()> {
     let from = Instant::now();
-    pair.master.start()?;
-    pair.slave.start()?;
+    pair.alpha.start()?;
+    pair.beta.start()?;
     let heard = both_heard(pair, report)?;
-    let page = pair.page_of(report, pair.master.name(), from)?;
+    let page = pair.page_of(report, pair.alpha.name(), from)?;
     let after = page.saturating_duration_since(heard);
     report.say(&format!(
         "  The page came {} after the first start, {} after both had heard each other.",
@@ -58,14 +58,13 @@ pub fn start(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// The moment at which the later of the two had heard the other.
-fn both_heard(pair: &mut Pair, report: &Report) -> Result<Instant> {
-    let stop = pair.stop().clone();
-    let (master, slave) = (&mut pair.master, &mut pair.slave);
+fn both_heard(pair: &Pair, report: &Report) -> Result<Instant> {
+    let [master, slave] = pair.both();
     let mut heard: [Option<Instant>; 2] = [None, None];
-    report.wait(&stop, "both nodes to hear each other", PATIENCE, || {
+    report.wait(pair.stop(), "both nodes to hear each other", PATIENCE, || {
         master.alive()?;
         slave.alive()?;
-        for (slot, member, other) in [(0, &*master, slave.name()), (1, &*slave, master.name())] {
+        for (slot, member, other) in [(0, master, slave.name()), (1, slave, master.name())] {
             let Some(slot) = heard.get_mut(slot).filter(|slot| slot.is_none()) else { continue };
             *slot = member.last_beat(other)?.and_then(|age| Instant::now().checked_sub(age));
         }
@@ -77,15 +76,15 @@ fn both_heard(pair: &mut Pair, report: &Report) -> Result<Instant> {
 }
 
 pub fn absent(pair: &mut Pair, report: &mut Report) -> Result<()> {
-    report.checked("Apache runs on the master", pair.master.apache()?);
-    report.checked("Apache does not run on the slave", !pair.slave.apache()?);
-    report.checked("the address is on the master alone", pair.holders.now()? == [pair.master.name()]);
+    report.checked("Apache runs on the master", pair.alpha.runs_apache()?);
+    report.checked("Apache does not run on the slave", !pair.beta.runs_apache()?);
+    report.checked("the address is on the master alone", pair.holders.now()? == [pair.alpha.name()]);
     Ok(())
 }
 
 pub fn page(pair: &mut Pair, report: &mut Report) -> Result<()> {
     let from = Instant::now();
-    pair.steady(report, pair.master.name(), 200)?;
+    pair.steady(report, pair.alpha.name(), 200)?;
     let failed = pair.prober.look(|seen| seen.failed(from, Instant::now()));
     report.checked("200 requests in a row show nico.test.local", failed == 0);
     Ok(())
@@ -93,12 +92,12 @@ pub fn page(pair: &mut Pair, report: &mut Report) -> Result<()> {
 
 pub fn cable(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
-    let pulled = pair.master.node.unplug()?;
+    let pulled = pair.alpha.node.unplug()?;
     to_slave(pair, report, pulled, "RJ45 of the master pulled, serial alive", SWIFT)?;
 
-    let plugged = pair.master.node.plug()?;
-    let back = pair.page_of(report, pair.master.name(), plugged)?;
-    let gap = pair.moved(plugged, pair.master.name())?;
+    let plugged = pair.alpha.node.plug()?;
+    let back = pair.page_of(report, pair.alpha.name(), plugged)?;
+    let gap = pair.moved(plugged, pair.alpha.name())?;
     pair.home(report)?;
     let two = pair.two_since(plugged)?;
     // Up to the last page of the slave this is about the plug alone; what follows is the way home.
@@ -111,30 +110,30 @@ pub fn cable(pair: &mut Pair, report: &mut Report) -> Result<()> {
 pub fn power(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let what = "the null-modem to report the power of the master";
-    report.wait(pair.stop(), what, PATIENCE, || Ok(pair.slave.is_told_of_power()?.then_some(())))?;
+    report
+        .wait(pair.stop(), what, PATIENCE, || Ok((Status::of(&pair.beta.node)?.power() == Some("on")).then_some(())))?;
     report.say(
         "  The null-modem has a signal that falls with the power of the master, and stays while it is busy or hangs.",
     );
     report.say("  So the slave asks at once whether anything of it answers, and does not wait for deadtime (10 s).");
-    let cut = pair.master.node.power_cut()?;
-    pair.master.daemon = None;
+    let cut = pair.alpha.node.power_cut()?;
     to_slave(pair, report, cut, "power cut of the master, told by the null-modem", TOLD)?;
 
     report.say("  The master is switched on again and starts its daemon.");
     let on = Instant::now();
-    pair.master.node.power_on()?;
-    pair.master.start()?;
+    pair.alpha.node.power_on()?;
+    pair.alpha.start()?;
     to_master(pair, report, on, "return of the master with failback")
 }
 
 pub fn kill(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
-    let daemon = pair.master.daemon.as_ref().context("no daemon on the master")?;
+    let daemon = pair.alpha.alive()?;
     let killed = Instant::now();
     daemon.signal(Signal::KILL)?;
-    let name = pair.master.name();
+    let name = pair.alpha.name();
     report.wait(pair.stop(), "the master to let go of address and Apache", PATIENCE, || {
-        let gone = !pair.holders.now()?.iter().any(|holder| holder == name) && !pair.master.apache()?;
+        let gone = !pair.holders.now()?.iter().any(|holder| holder == name) && !pair.alpha.runs_apache()?;
         Ok(gone.then_some(()))
     })?;
     let cleaned = killed.elapsed();
@@ -144,21 +143,21 @@ pub fn kill(pair: &mut Pair, report: &mut Report) -> Result<()> {
 
     report.say("  The daemon of the master is started again.");
     let again = Instant::now();
-    pair.master.start()?;
+    pair.alpha.start()?;
     to_master(pair, report, again, "return of the daemon with failback")
 }
 
 pub fn stop(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let asked = Instant::now();
-    end(&mut pair.master)?;
+    pair.alpha.alive()?.signal(Signal::TERM)?;
     to_slave(pair, report, asked, "clean stop of the master, no waiting for deadtime", SWIFT)?;
-    ended(&mut pair.master, report)?;
+    ended(&mut pair.alpha, report)?;
 
-    end(&mut pair.slave)?;
-    ended(&mut pair.slave, report)?;
+    pair.beta.alive()?.signal(Signal::TERM)?;
+    ended(&mut pair.beta, report)?;
     report.checked("nobody holds the address any more", pair.holders.now()?.is_empty());
-    let same = replays(&pair.master, report)? & replays(&pair.slave, report)?;
+    let same = replays(&pair.alpha, report)? & replays(&pair.beta, report)?;
     report.checked("the recordings of both nodes replay to the same decisions", same);
     Ok(())
 }
@@ -180,11 +179,6 @@ fn replays(member: &Member, report: &Report) -> Result<bool> {
     Ok(same)
 }
 
-/// Asks the daemon to end.
-fn end(member: &mut Member) -> Result<()> {
-    member.daemon.as_ref().context("no daemon to stop")?.signal(Signal::TERM)
-}
-
 /// Waits until it has ended, and looks at what it left.
 fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
     let mut daemon = member.daemon.take().context("no daemon to wait for")?;
@@ -204,11 +198,11 @@ fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
 }
 
 pub(super) fn to_slave(pair: &Pair, report: &mut Report, from: Instant, what: &str, bound: Duration) -> Result<()> {
-    arrived(pair, report, from, pair.slave.name(), what, bound)
+    arrived(pair, report, from, pair.beta.name(), what, bound)
 }
 
 pub(super) fn to_master(pair: &Pair, report: &mut Report, from: Instant, what: &str) -> Result<()> {
-    arrived(pair, report, from, pair.master.name(), what, SWIFT)
+    arrived(pair, report, from, pair.alpha.name(), what, SWIFT)
 }
 
 /// Waits until the page has moved to `who` and stays there, and reports the outage of the move.

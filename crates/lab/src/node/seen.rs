@@ -18,6 +18,16 @@ pub struct Seen {
     pub zombie: bool,
 }
 
+impl Seen {
+    pub fn is_apache(&self) -> bool {
+        self.name == "apache2"
+    }
+
+    pub fn is_hands(&self) -> bool {
+        self.line.ends_with(" hands")
+    }
+}
+
 /// All processes whose process namespace is the one of `machine`.
 pub fn inside(machine: &Namespace) -> Result<Vec<Seen>> {
     let wanted = std::fs::read_link(machine.path("pid"))?;

@@ -1,12 +1,11 @@
 //! A product on one machine: set up, started, asked, sent away, killed. Scenarios know nothing else of a product.
 //! Not here: the machine and its power; nor any measuring.
 
-use super::setup::{NAMES, Peer, Setup};
-use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use super::setup::{Peer, Setup};
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::Signal;
 use std::fmt::Debug;
-use std::os::unix::fs::PermissionsExt;
-use systole_lab::{Node, Process};
+use systole_lab::{NAMES, Node, Process, last_lines};
 
 mod heartbeat;
 mod keepalived;
@@ -80,34 +79,9 @@ pub fn missing(peer: Peer) -> Option<String> {
     Some(format!("{path} is missing: run `packaging/setup-test.sh failover`"))
 }
 
-/// Process ids of everything that is the product's, as the host sees them.
-pub fn pids(product: &dyn Product, node: &Node) -> Result<Vec<u32>> {
-    let all = node.processes()?.into_iter().filter(|seen| !seen.zombie && product.owns(&seen.name, &seen.line));
-    Ok(all.map(|seen| seen.pid).collect())
-}
-
 /// The same signal to all of them, as one `kill` would.
 pub fn signal(pids: &[u32], signal: Signal) -> Result<()> {
-    if pids.is_empty() {
-        bail!("there is no process to send {signal:?} to");
-    }
-    for pid in pids {
-        // One may be gone already because another is.
-        if let Some(pid) = i32::try_from(*pid).ok().and_then(Pid::from_raw) {
-            let _ = kill_process(pid, signal);
-        }
-    }
-    Ok(())
-}
-
-/// Writes a file of the machine's disk, with the directories above it.
-fn write(node: &Node, path: &str, text: &str, mode: u32) -> Result<()> {
-    let place = node.disk(path);
-    if let Some(parent) = place.parent() {
-        std::fs::create_dir_all(parent).with_context(|| format!("no directory for {path}"))?;
-    }
-    std::fs::write(&place, text).with_context(|| format!("{path} cannot be written"))?;
-    std::fs::set_permissions(&place, PermissionsExt::from_mode(mode))?;
+    ensure!(systole_lab::signal(pids, signal), "there is no process to send {signal:?} to");
     Ok(())
 }
 
@@ -119,12 +93,7 @@ fn other(node: &Node) -> &'static str {
 /// The last lines of a running program's log.
 fn tail(process: Option<&Process>) -> String {
     let text = process.and_then(|process| std::fs::read_to_string(process.log()).ok()).unwrap_or_default();
-    last_lines(&text)
-}
-
-fn last_lines(text: &str) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    lines.get(lines.len().saturating_sub(25)..).unwrap_or_default().join("\n")
+    last_lines(&text, 25)
 }
 
 /// An error when the process is absent or has ended.

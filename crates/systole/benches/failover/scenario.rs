@@ -1,11 +1,12 @@
 //! The scenarios: each is written once, for every product. Here: which there are, what each needs, and what is counted.
 //! Not here: the faults themselves (scenario/), and which scenario is run how often (plan.rs).
 
-use super::room::{Owner, Room};
+use super::room::Room;
 use super::setup::{Peer, Profile, Setup};
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use systole_lab::Side;
 
 mod faults;
 mod healing;
@@ -24,7 +25,7 @@ pub enum Form {
 }
 
 /// Does it, waits for what comes of it, and counts.
-type Act = fn(&mut Room, Owner, Form) -> Result<Values>;
+type Act = fn(&mut Room, Side, Form) -> Result<Values>;
 
 /// What else may go on while a scenario runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -191,19 +192,19 @@ impl Scenario {
 
 /// What was counted between two moments, under names that begin with `prefix`.
 fn count(room: &Room, prefix: &str, from: Instant, until: Instant, values: &mut Values) -> Result<()> {
-    let gap = room.look(|seen| match prefix {
+    let gap = room.pair.prober.look(|seen| match prefix {
         "" => seen.longest_gap(from, until),
         // What the fault before it broke is not the healing's.
         _ => seen.longest_gap_after(from, until),
-    })?;
-    let failed = room.look(|seen| seen.failed(from, until))?;
+    });
+    let failed = room.pair.prober.look(|seen| seen.failed(from, until));
     values.insert(format!("{prefix}outage_s"), gap.length.as_secs_f64());
     if gap.after.is_none() && gap.length > Duration::from_millis(250) {
         // No page came any more: the outage is at least as long as somebody looked.
         values.insert(format!("{prefix}open"), 1.0);
     }
     values.insert(format!("{prefix}failed"), failed as f64);
-    values.insert(format!("{prefix}two_s"), room.holders.two_at_once(from, until)?.as_secs_f64());
-    values.insert(format!("{prefix}moves"), room.holders.gained(from, until)? as f64);
+    values.insert(format!("{prefix}two_s"), room.pair.holders.two_at_once(from, until)?.as_secs_f64());
+    values.insert(format!("{prefix}moves"), room.pair.holders.gained(from, until)? as f64);
     Ok(())
 }

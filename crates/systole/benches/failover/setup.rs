@@ -4,16 +4,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-
-/// The service address.
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 236);
-/// The two machines; the first is preferred where somebody is.
-pub const NAMES: [&str; 2] = ["alpha", "beta"];
-/// Addresses of their cards.
-pub const CARDS: [&str; 2] = ["192.168.1.1", "192.168.1.2"];
-
-/// The client, which answers pings too.
-pub const CLIENT: &str = "192.168.1.100";
+use systole_lab::ADDRESS;
 
 /// A product of the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,7 +4,7 @@
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
 use crate::first::FirstAddress;
-use crate::room::{FAST, Pair};
+use crate::room::{FAST, Room};
 use anyhow::{Context, Result, bail};
 use std::fmt::Write as _;
 use systole_lab::Stop;
@@ -15,7 +15,7 @@ const PER_LINE: u32 = 100;
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     for (count, bar_ms) in [(100, 2.0), (1000, 30.0)] {
-        let mut pair = Pair::up(stop, FAST, &haresources(count), false)?;
+        let mut pair = Room::up(stop, FAST, &haresources(count), false)?;
         let (mut spans, mut from_start) = (Vec::new(), Vec::new());
         for number in 1..=RUNS {
             let (span, all) = run(&mut pair, count).with_context(|| format!("move {number} of {count} addresses"))?;
@@ -47,11 +47,11 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 /// Seconds from the first address to the last announcement, and from the claim to the last announcement.
-fn run(pair: &mut Pair, count: u32) -> Result<(f64, f64)> {
+fn run(pair: &mut Room, count: u32) -> Result<(f64, f64)> {
     let owner = pair.settled()?;
-    let first = FirstAddress::watch(pair.member(owner.other()).node.pid()?)?;
+    let first = FirstAddress::watch(pair.at(owner.other()).node.pid()?)?;
     let from_ns = systole_sys::wait::monotonic_ns();
-    pair.member(owner).systole(&["standby"])?;
+    pair.standby(owner)?;
     if pair.settled()? == owner {
         bail!("the group did not move");
     }

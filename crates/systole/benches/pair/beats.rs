@@ -4,10 +4,10 @@
 use crate::figures::{Bar, Figure, Figures, Unit, quantile};
 use crate::reference::Reference;
 use crate::rhythm::Rhythm;
-use crate::room::{FASTEST, Pair, Side};
+use crate::room::{FASTEST, Room};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::Stop;
+use systole_lab::{Side, Stop};
 use systole_sys::wait::monotonic_ns;
 
 const PERIOD_NS: u64 = 10_000_000;
@@ -33,11 +33,11 @@ pub struct Part {
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     let words: Vec<String> = (1..=RESOURCES).map(|number| format!("worker::{number}")).collect();
-    let mut pair = Pair::new(stop, FASTEST, &format!("alpha {}\n", words.join(" ")), false)?;
-    for side in [Side::Alpha, Side::Beta] {
-        pair.member(side).write("resource.d/worker", SCRIPT, 0o755)?;
+    let mut pair = Room::new(stop, FASTEST, &format!("alpha {}\n", words.join(" ")), false)?;
+    for side in Side::BOTH {
+        pair.at(side).node.write("resource.d/worker", SCRIPT, 0o755)?;
     }
-    pair.start()?;
+    pair.start_both()?;
     let (mut quiet, mut busy, mut moves) = (Part::default(), Part::default(), 0);
     for _ in 0..ROUNDS {
         let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
@@ -54,16 +54,16 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 
 /// Watches the beats while something is done; gives the grids of both nodes as of the end.
 pub fn part(
-    pair: &mut Pair,
+    pair: &mut Room,
     part: &mut Part,
     grids: Option<[Rhythm; 2]>,
-    mut doing: impl FnMut(&mut Pair) -> Result<()>,
+    mut doing: impl FnMut(&mut Room) -> Result<()>,
 ) -> Result<[Rhythm; 2]> {
     let (from_ns, reference) = (monotonic_ns(), Reference::start(PERIOD_NS));
     let done = doing(pair);
     part.reference.push(reference.lateness()?);
     done?;
-    let [alpha, beta] = [Side::Alpha, Side::Beta].map(|side| pair.eye.beats(side.name(), from_ns));
+    let [alpha, beta] = Side::BOTH.map(|side| pair.eye.beats(side.name(), from_ns));
     let learn = |beats: &[u64]| Rhythm::learn(beats, PERIOD_NS).context("no beats were seen");
     let oldest = |beats: &Vec<u64>| learn(beats.get(..LEARNT).unwrap_or(beats));
     let newest = |beats: &Vec<u64>| learn(beats.get(beats.len().saturating_sub(LEARNT)..).unwrap_or_default());
@@ -79,12 +79,12 @@ pub fn part(
 }
 
 /// Moves the group to and fro for as long as the quiet part lasted. Gives the number of moves.
-fn work(pair: &mut Pair) -> Result<u32> {
+fn work(pair: &mut Room) -> Result<u32> {
     let end = Instant::now() + SPAN;
     let mut moves = 0;
     while Instant::now() < end {
         let owner = pair.settled()?;
-        pair.member(owner).systole(&["standby"])?;
+        pair.standby(owner)?;
         moves += 1;
     }
     pair.settled()?;

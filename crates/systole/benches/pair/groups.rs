@@ -4,24 +4,24 @@
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
 use crate::idle::busy_percent;
-use crate::room::{FAST, Pair, Side};
+use crate::room::{FAST, Room};
 use anyhow::{Context, Result, bail};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use systole_lab::Stop;
+use systole_lab::{Side, Stop};
 
 const RUNS: usize = 3;
 const WINDOW: Duration = Duration::from_secs(10);
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     for (count, share_bar, last_bar) in [(300, Bar::None, Bar::None), (1000, Bar::Median(5.0), Bar::Median(0.5))] {
-        let mut pair = Pair::new(stop, FAST, &haresources(count), false)?;
+        let mut pair = Room::new(stop, FAST, &haresources(count), false)?;
         // A beat that tells of so many groups would hold a serial line for seconds.
         let files = format!("{FAST}udpport 694\nbcast eth0\nauto_failback off\nnode alpha beta\n");
-        pair.member(Side::Alpha).write("ha.cf", &files, 0o644)?;
-        pair.member(Side::Beta).write("ha.cf", &files, 0o644)?;
-        pair.start()?;
+        pair.at(Side::Alpha).node.write("ha.cf", &files, 0o644)?;
+        pair.at(Side::Beta).node.write("ha.cf", &files, 0o644)?;
+        pair.start_both()?;
         let (mut share, mut last) = (Vec::new(), Vec::new());
         for number in 1..=RUNS {
             let owner = pair.settled()?;
@@ -51,20 +51,20 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 /// Seconds from the verdict to the last address.
-fn take(pair: &mut Pair, owner: Side, count: u32) -> Result<f64> {
+fn take(pair: &mut Room, owner: Side, count: u32) -> Result<f64> {
     let taker = owner.other();
-    let cut_ns = clock::of_instant(pair.member(owner).power_cut()?);
+    let cut_ns = clock::of_instant(pair.at_mut(owner).node.power_cut()?);
     let all = count as usize;
-    let last_ns = pair.wait("all addresses on the other node", |pair| {
+    let last_ns = pair.until("all addresses on the other node", |_| {
         let announced = pair.eye.announced(cut_ns);
         Ok(announced.last().map(|(_, at)| *at).filter(|_| announced.len() >= all))
     })?;
-    let verdict_ns = pair.wait("the verdict in the survivor's log", |pair| {
-        let stamps = pair.member(taker).logged("peer_dead").into_iter().map(clock::of_log);
+    let verdict_ns = pair.until("the verdict in the survivor's log", |_| {
+        let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);
         Ok(stamps.filter(|at| *at > cut_ns).min())
     })?;
-    pair.member(owner).node.power_on()?;
-    pair.member(owner).start()?;
+    pair.at_mut(owner).node.power_on()?;
+    pair.start(owner)?;
     if pair.settled()? == owner {
         bail!("the groups went back by themselves");
     }

@@ -2,10 +2,10 @@
 //! Not here: any load.
 
 use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{FASTEST, Pair, Side, TUTORIAL, WEB};
+use crate::room::{FASTEST, Room, TUTORIAL, WEB};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::Stop;
+use systole_lab::{Side, Stop};
 
 /// Three of them a node make half a minute.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -15,7 +15,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     for (times, name, bar, memory) in
         [(TUTORIAL, "keepalive 2 s", Bar::Median(0.03), true), (FASTEST, "keepalive 10 ms", Bar::Median(1.0), false)]
     {
-        let mut pair = Pair::up(stop, times, WEB, false)?;
+        let mut pair = Room::up(stop, times, WEB, false)?;
         let (mut share, mut size) = (Vec::new(), Vec::new());
         for _ in 0..WINDOWS {
             window(&mut pair, &mut share, &mut size)?;
@@ -45,28 +45,28 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-fn window(pair: &mut Pair, share: &mut Vec<f64>, size: &mut Vec<f64>) -> Result<()> {
-    let sides = [Side::Alpha, Side::Beta];
+fn window(pair: &mut Room, share: &mut Vec<f64>, size: &mut Vec<f64>) -> Result<()> {
+    let sides = Side::BOTH;
     let from = Instant::now();
-    let before = sides.map(|side| pair.member(side).processes().and_then(busy_ns));
+    let before = sides.map(|side| pair.processes(side).and_then(busy_ns));
     pair.idle(WINDOW)?;
-    let after = sides.map(|side| pair.member(side).processes().and_then(busy_ns));
+    let after = sides.map(|side| pair.processes(side).and_then(busy_ns));
     let span = from.elapsed().as_secs_f64();
     for (before, after) in before.into_iter().zip(after) {
         share.push(Duration::from_nanos(after?.saturating_sub(before?)).as_secs_f64() / span * 100.0);
     }
     for side in sides {
-        let kib = pair.member(side).processes()?.into_iter().map(pss_kib).sum::<Result<u64>>()?;
+        let kib = pair.processes(side)?.into_iter().map(pss_kib).sum::<Result<u64>>()?;
         size.push(kib as f64 / 1024.0);
     }
     Ok(())
 }
 
 /// The share of one core that a node takes within `span`, in percent.
-pub fn busy_percent(pair: &mut Pair, side: Side, span: Duration) -> Result<f64> {
-    let (from, before) = (Instant::now(), busy_ns(pair.member(side).processes()?)?);
+pub fn busy_percent(pair: &mut Room, side: Side, span: Duration) -> Result<f64> {
+    let (from, before) = (Instant::now(), busy_ns(pair.processes(side)?)?);
     pair.idle(span)?;
-    let busy = busy_ns(pair.member(side).processes()?)?.saturating_sub(before);
+    let busy = busy_ns(pair.processes(side)?)?.saturating_sub(before);
     Ok(Duration::from_nanos(busy).as_secs_f64() / from.elapsed().as_secs_f64() * 100.0)
 }
 

@@ -2,19 +2,19 @@
 //! Not here: what happens inside a takeover (verdict.rs).
 
 use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{Pair, Side, TUTORIAL, WEB};
+use crate::room::{Room, TUTORIAL, WEB};
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::Stop;
+use systole_lab::{Side, Stop};
 
 /// After a start whoever lives on a medium is given two beats to speak, and nothing is taken before.
 const SETTLED: Duration = Duration::from_secs(4);
 
 /// Causes a move away from the owner; gives the moment before.
-type Cause = fn(&mut Pair, Side) -> Result<Instant>;
+type Cause = fn(&mut Room, Side) -> Result<Instant>;
 /// Makes the pair whole again.
-type Mend = fn(&mut Pair, Side) -> Result<()>;
+type Mend = fn(&mut Room, Side) -> Result<()>;
 
 struct Trial {
     what: &'static str,
@@ -32,11 +32,11 @@ const TRIALS: [Trial; 4] = [
         runs: 5,
         cause: |pair, owner| {
             pair.idle(SETTLED)?;
-            pair.member(owner).power_cut()
+            pair.at_mut(owner).node.power_cut()
         },
         mend: |pair, owner| {
-            pair.member(owner).node.power_on()?;
-            pair.member(owner).start()
+            pair.at_mut(owner).node.power_on()?;
+            pair.start(owner)
         },
         method: "keepalive 2, deadtime 10, bcast and serial. Outage: from the client's last good page of the old owner \
                  to the first of the new one (a new request every 5 ms). The null-modem tells of it; both nodes had run for 4 s.",
@@ -45,8 +45,8 @@ const TRIALS: [Trial; 4] = [
         what: "RJ45 of the owner pulled, serial alive",
         bar: Bar::Median(0.2),
         runs: 11,
-        cause: |pair, owner| pair.member(owner).node.unplug(),
-        mend: |pair, owner| pair.member(owner).node.plug().map(drop),
+        cause: |pair, owner| pair.at_mut(owner).node.unplug(),
+        mend: |pair, owner| pair.at_mut(owner).node.plug().map(drop),
         method: "Same times and outage; the port of the switch goes down.",
     },
     Trial {
@@ -55,7 +55,7 @@ const TRIALS: [Trial; 4] = [
         runs: 11,
         cause: |pair, owner| {
             let at = Instant::now();
-            pair.member(owner).systole(&["standby"])?;
+            pair.standby(owner)?;
             Ok(at)
         },
         mend: |_, _| Ok(()),
@@ -67,23 +67,23 @@ const TRIALS: [Trial; 4] = [
         runs: 11,
         cause: |pair, owner| {
             let at = Instant::now();
-            pair.member(owner).daemon()?.signal(Signal::TERM)?;
+            pair.at(owner).alive()?.signal(Signal::TERM)?;
             Ok(at)
         },
         mend: |pair, owner| {
-            let member = pair.member(owner);
-            let ended = member.daemon()?.wait(Duration::from_secs(60))?;
+            let ended =
+                pair.at_mut(owner).daemon.take().context("no daemon was started")?.wait(Duration::from_secs(60))?;
             if !ended.is_some_and(|status| status.success()) {
                 bail!("the daemon on {} did not end well: {ended:?}", owner.name());
             }
-            member.start()
+            pair.start(owner)
         },
         method: "SIGTERM to systoled of the owner; same times and outage.",
     },
 ];
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Pair::up(stop, TUTORIAL, WEB, true)?;
+    let mut pair = Room::up(stop, TUTORIAL, WEB, true)?;
     for trial in TRIALS {
         let mut values = Vec::new();
         for number in 1..=trial.runs {
@@ -96,11 +96,11 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 /// Seconds of outage.
-fn run(pair: &mut Pair, trial: &Trial) -> Result<f64> {
+fn run(pair: &mut Room, trial: &Trial) -> Result<f64> {
     let owner = pair.settled()?;
     let from = (trial.cause)(pair, owner)?;
-    pair.page(owner.other(), from)?;
-    let taken = pair.prober.as_ref().and_then(|prober| prober.look(|seen| seen.moved(from, owner.other().name())));
+    pair.first_page(owner.other().name(), from)?;
+    let taken = pair.prober.look(|seen| seen.moved(from, owner.other().name()));
     let outage = taken.context("the move was not seen")?;
     (trial.mend)(pair, owner)?;
     if pair.settled()? == owner {

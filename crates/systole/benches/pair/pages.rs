@@ -3,10 +3,10 @@
 
 use crate::beats::{Part, add, part};
 use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{FAST, FASTEST, Pair, Side, WEB};
+use crate::room::{FAST, FASTEST, Room, WEB};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::{Process, Stop};
+use systole_lab::{Process, Side, Stop};
 
 const SPAN: Duration = Duration::from_secs(30);
 /// Two programs hold 250 streams each.
@@ -20,7 +20,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Pair::up(stop, FASTEST, WEB, false)?;
+    let mut pair = Room::up(stop, FASTEST, WEB, false)?;
     let _web = serve(&mut pair, Side::Alpha)?;
     let (mut quiet, mut watched) = (Part::default(), Part::default());
     let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
@@ -30,7 +30,7 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
         pair.alpha.node.spawn("pages", &words)
     });
     let _streams = streams.into_iter().collect::<Result<Vec<Process>>>()?;
-    pair.wait("500 open pages", |pair| {
+    pair.until("500 open pages", |_| {
         let open = pair.alpha.node.sh("ss -Htn state established sport = :6940 | wc -l")?.out;
         Ok((open.trim() == "500").then_some(()))
     })?;
@@ -52,10 +52,10 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-fn serve(pair: &mut Pair, side: Side) -> Result<Process> {
-    let web = pair.member(side).node.spawn("web", &["systole", "web"])?;
-    pair.wait("the page", |pair| {
-        let asked = pair.member(side).node.sh("curl -sf -o /dev/null http://127.0.0.1:6940/")?;
+fn serve(pair: &mut Room, side: Side) -> Result<Process> {
+    let web = pair.at(side).node.spawn("web", &["systole", "web"])?;
+    pair.until("the page", |_| {
+        let asked = pair.at(side).node.sh("curl -sf -o /dev/null http://127.0.0.1:6940/")?;
         Ok(asked.status.success().then_some(()))
     })?;
     Ok(web)
@@ -65,19 +65,19 @@ fn serve(pair: &mut Pair, side: Side) -> Result<Process> {
 fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
     let mut values = Vec::new();
     for _ in 0..TAKEOVERS {
-        let mut pair = Pair::up(stop, FAST, WEB, true)?;
+        let mut pair = Room::up(stop, FAST, WEB, true)?;
         let _web = serve(&mut pair, Side::Beta)?;
         let _stream =
             pair.beta.node.spawn("page", &["curl", "-sN", "-o", "/var/page", "http://127.0.0.1:6940/events"])?;
-        let shown = |pair: &Pair, owner: &str| {
+        let shown = |pair: &Room, owner: &str| {
             let text = std::fs::read_to_string(pair.beta.node.disk("/var").join("page")).unwrap_or_default();
             text.lines().rfind(|line| line.starts_with("data:")).is_some_and(|line| line.contains(owner))
         };
-        pair.wait("a page with the owner", |pair| Ok(shown(pair, "\"owners\":[\"alpha\"]").then_some(())))?;
-        let cut = pair.alpha.power_cut()?;
+        pair.until("a page with the owner", |_| Ok(shown(&pair, "\"owners\":[\"alpha\"]").then_some(())))?;
+        let cut = pair.alpha.node.power_cut()?;
         let told =
-            pair.wait("the takeover on the page", |pair| Ok(shown(pair, "\"owners\":[\"beta\"]").then(Instant::now)))?;
-        let served = pair.page(Side::Beta, cut)?;
+            pair.until("the takeover on the page", |_| Ok(shown(&pair, "\"owners\":[\"beta\"]").then(Instant::now)))?;
+        let served = pair.first_page(Side::Beta.name(), cut)?;
         values.push(told.saturating_duration_since(served).as_secs_f64());
     }
     figures.add(Figure {

@@ -3,9 +3,9 @@
 
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{ADDRESS, FAST, Pair, WEB};
+use crate::room::{FAST, Room, WEB};
 use anyhow::{Context, Result};
-use systole_lab::Stop;
+use systole_lab::{ADDRESS, Stop};
 
 const RUNS: usize = 11;
 
@@ -18,7 +18,7 @@ struct Run {
 }
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Pair::up(stop, FAST, WEB, true)?;
+    let mut pair = Room::up(stop, FAST, WEB, true)?;
     let mut runs = Vec::new();
     for number in 1..=RUNS {
         runs.push(run(&mut pair).with_context(|| format!("power cut {number}"))?);
@@ -63,15 +63,15 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-fn run(pair: &mut Pair) -> Result<Run> {
+fn run(pair: &mut Room) -> Result<Run> {
     let owner = pair.settled()?;
     let taker = owner.other();
-    let cut = pair.member(owner).power_cut()?;
-    let page = pair.page(taker, cut)?;
+    let cut = pair.at_mut(owner).node.power_cut()?;
+    let page = pair.first_page(taker.name(), cut)?;
     let cut_ns = clock::of_instant(cut);
     // Logged before the group was started; but hands writes its log when it has nothing better to do.
-    let verdict_ns = pair.wait("the verdict in the survivor's log", |pair| {
-        let stamps = pair.member(taker).logged("peer_dead").into_iter().map(clock::of_log);
+    let verdict_ns = pair.until("the verdict in the survivor's log", |_| {
+        let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);
         Ok(stamps.filter(|at| *at > cut_ns).min())
     })?;
     let started_ns = pair.eye.first_start(taker.name(), cut_ns).context("no beat that claims the group was seen")?;
@@ -79,8 +79,8 @@ fn run(pair: &mut Pair) -> Result<Run> {
     let announced_ns = announced.iter().find(|(ip, _)| *ip == ADDRESS).context("no announcement was seen")?.1;
     let page_ns = clock::of_instant(page);
 
-    pair.member(owner).node.power_on()?;
-    pair.member(owner).start()?;
+    pair.at_mut(owner).node.power_on()?;
+    pair.start(owner)?;
     pair.settled()?;
     Ok(Run {
         page_after_cut: clock::seconds(cut_ns, page_ns),

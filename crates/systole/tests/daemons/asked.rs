@@ -15,7 +15,7 @@ const WITHIN: Duration = Duration::from_secs(5);
 pub fn status(node: &Node) -> Value {
     let mut told = told(node).unwrap_or_default();
     let mut status = told["answer"]["status"].take();
-    if let Some(status) = status.as_object_mut() {
+    if let Some(status) = status.as_object_mut().filter(|_| told["rivals"].is_array()) {
         status.insert("rivals".to_owned(), told["rivals"].take());
     }
     status

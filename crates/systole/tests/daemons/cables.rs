@@ -1,7 +1,7 @@
 //! What cables tell of the other machine: a power cut is answered at once, and everything that looks like one is not.
 //! Not here: the same in virtual time (crates/core, the simulator).
-use crate::pair::{HARESOURCES, MEDIA, Pair, pair_over, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, MEDIA, Pair, pair_over, signal};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
@@ -10,12 +10,8 @@ const DEADTIME: Duration = Duration::from_secs(10);
 
 /// The times of the tutorial.
 fn slow(pair: &Pair) {
-    for member in [&pair.alpha, &pair.beta] {
-        let text = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
-        let fast = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4";
-        assert!(text.contains(fast), "{text}");
-        write(&member.node, "ha.cf", &text.replace(fast, "keepalive 2\ndeadtime 10\ninitdead 20"), 0o644);
-    }
+    let fast = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4";
+    pair.edit(|text| text.replace(fast, "keepalive 2\ndeadtime 10\ninitdead 20"));
 }
 
 /// A pair with its media and times that runs, and knows by its cable that both have power.
@@ -30,8 +26,7 @@ fn tutorial(haresources: &str) -> Pair {
 /// What the serial cable of a node says of the other machine.
 fn power(pair: &Pair, node: &str) -> String {
     let member = if node == "alpha" { &pair.alpha } else { &pair.beta };
-    let media = member.status()["media"].as_array().cloned().unwrap_or_default();
-    media.iter().find_map(|medium| medium["power"].as_str().map(str::to_owned)).unwrap_or_default()
+    member.status().power().unwrap_or_default().to_owned()
 }
 
 fn powered(pair: &Pair) {
@@ -91,12 +86,6 @@ fn a_pulled_null_modem_a_killed_daemon_and_a_machine_that_stands_still_are_no_po
     signal(&beta, Signal::KILL);
     nothing_follows(&pair, from);
     assert_eq!(power(&pair, "alpha"), "on", "its port is closed, and its signal stays");
-}
-
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids {
-        kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), signal).unwrap();
-    }
 }
 
 #[test]

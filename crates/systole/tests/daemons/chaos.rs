@@ -3,7 +3,7 @@
 //! seed first: `CHAOS_SEED=7` does the same again.
 mod misfortune;
 
-use crate::pair::{HARESOURCES, MEDIA, Pair, pair, write};
+use crate::pair::{MEDIA, Pair, pair_with};
 use crate::stalls::{Dice, number};
 use misfortune::Misfortune;
 use std::collections::BTreeMap;
@@ -47,18 +47,14 @@ fn line(what: &str, cost: &Cost) -> String {
 
 /// A pair of the tutorial's media with usual times, and a router.
 fn usual() -> Pair {
-    let pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", &format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n"), 0o644);
-    }
-    pair
+    pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n"))
 }
 
 fn run(seed: u64, span: Duration) {
     println!("CHAOS_SEED={seed}");
     let mut pair = usual();
     let router = pair.lab.client("192.168.1.254/24").unwrap();
-    for member in [&mut pair.alpha, &mut pair.beta] {
+    for member in pair.both_mut() {
         member.node.routed_by("192.168.1.254").unwrap();
     }
     pair.up();

@@ -1,15 +1,11 @@
 //! The real daemon on two machines of the lab: starts, stops, stalls, splits, failures.
 //! What a step of `systole demo` shows already is not repeated here.
-use crate::pair::{DEADTIME, HARESOURCES, INITDEAD, Member, Pair, pair, pair_over, write};
-use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, kill_process, pidfd_getfd, pidfd_open};
+use crate::pair::{DEADTIME, HARESOURCES, INITDEAD, Member, Pair, kill, pair, pair_over, signal, write};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
 
 /// No process at all.
 const NONE: [u32; 0] = [];
-
-fn kill(pid: u32) {
-    kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::KILL).unwrap();
-}
 
 #[test]
 fn started_together_the_home_node_serves_and_the_other_does_not() {
@@ -149,7 +145,7 @@ fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     let (from, apache, hands) = (Instant::now(), pair.alpha.apache(), pair.alpha.hands());
-    kill_process(Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap(), Signal::STOP).unwrap();
+    assert!(signal(&[hands[0]], Signal::STOP));
     pair.wait("new hands that answer", |pair| {
         let now = pair.alpha.hands();
         Ok(now.len() == 1 && now != hands && pair.alpha.sees("beta") == "active")

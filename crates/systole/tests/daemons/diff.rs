@@ -1,13 +1,9 @@
 //! `systole diff` with real daemons on two machines of the lab: what differs is shown on either node, also while the files
 //! differ; who does not answer is said so; and no beat is late for it.
 //! Not here: losses and limits (hands, comparing).
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, Member, pair, write};
 use std::fmt::Write as _;
 use std::time::Instant;
-
-fn both_active(pair: &Pair) {
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-}
 
 fn diff(member: &Member) -> (Option<i32>, String) {
     let done = member.systole(&["diff"]);
@@ -22,10 +18,10 @@ fn lines_that_differ_are_shown_on_both_nodes() {
     write(&pair.beta.node, "ha.cf", &text, 0o644);
     write(&pair.beta.node, "haresources", &format!("{HARESOURCES}beta 192.168.1.237\n"), 0o644);
     pair.alpha.start();
-    pair.wait("alpha to answer", |pair| Ok(pair.alpha.status()["node"] == "alpha"));
+    pair.wait("alpha to answer", |pair| Ok(pair.alpha.status().node == "alpha"));
     assert_eq!(diff(&pair.alpha).0, Some(2), "nobody is there yet");
     pair.beta.start();
-    both_active(&pair);
+    pair.both_active();
     let (code, text) = diff(&pair.alpha);
     let wanted = "beta: differs from alpha (-: only on alpha, +: only on beta)\n  - ha.cf: deadtime 2\n  + ha.cf: deadtime 3\n  \
                   + haresources: 2: beta 192.168.1.237\n";
@@ -53,7 +49,7 @@ fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
     let mut pair = pair("on", &haresources);
     pair.alpha.start();
     pair.beta.start();
-    both_active(&pair);
+    pair.both_active();
     pair.settled("alpha");
     let from = Instant::now();
     for _ in 0..5 {

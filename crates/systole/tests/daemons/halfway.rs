@@ -36,8 +36,8 @@ fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
             pair.alpha.start();
         }
         pair.wait(&format!("one node that serves after {command}"), |pair| {
-            let groups = [&pair.alpha, &pair.beta].map(|member| member.status()["groups"][0].clone());
-            let still = groups.iter().all(|group| ["running", "idle"].contains(&group["here"].as_str().unwrap_or("")));
+            let groups = [&pair.alpha, &pair.beta].map(|member| member.status().group());
+            let still = groups.iter().all(|group| group.is_still());
             Ok(still && pair.alpha.sees("beta") == "active" && pair.holders.now()?.len() == 1)
         });
         let owner = pair.holders.now().unwrap().remove(0);

@@ -1,22 +1,11 @@
 //! The real daemon over every medium of ha.cf, and over media that fail, stick or come late; and ping nodes.
 //! Not here: what the groups do meanwhile (cluster.rs).
 use crate::pair::{HARESOURCES, Member, Pair, pair_over};
-use serde_json::Value;
 use std::time::Instant;
+use systole_lab::status::Medium;
 
-/// `path` of the entry of `list` whose `key` is `name`.
-fn entry(status: &Value, list: &str, key: &str, name: &str) -> Value {
-    let all = status[list].as_array().cloned().unwrap_or_default();
-    all.into_iter().find(|e| e[key] == name).unwrap_or_default()
-}
-
-fn link_up(member: &Member, peer: &str, link: &str) -> bool {
-    let node = entry(&member.status(), "nodes", "name", peer);
-    entry(&node, "links", "link", link)["up"] == true
-}
-
-fn medium(member: &Member, link: &str) -> Value {
-    entry(&member.status(), "media", "link", link)
+fn medium(member: &Member, link: &str) -> Option<Medium> {
+    member.status().media.into_iter().find(|medium| medium.link == link)
 }
 
 /// Starts both and waits until each hears the other on `link`.
@@ -31,7 +20,7 @@ fn meet(pair: &mut Pair, link: &str) {
     }
     pair.up();
     pair.wait(&format!("{link} up on both sides"), |pair| {
-        Ok(link_up(&pair.alpha, "beta", link) && link_up(&pair.beta, "alpha", link))
+        Ok(pair.alpha.link_up("beta", link) && pair.beta.link_up("alpha", link))
     });
 }
 
@@ -65,14 +54,14 @@ fn several_at_once_are_each_watched() {
     let media = "bcast eth0\nmcast eth0 239.0.0.42 695 1 0\nserial /dev/ttyS0\n";
     let mut pair = pair_over(media, "on", HARESOURCES);
     meet(&mut pair, "eth0");
-    pair.wait("the serial link too", |pair| Ok(link_up(&pair.alpha, "beta", "/dev/ttyS0")));
+    pair.wait("the serial link too", |pair| Ok(pair.alpha.link_up("beta", "/dev/ttyS0")));
     pair.cable.cut();
     pair.wait("the serial link down alone", |pair| {
-        Ok(!link_up(&pair.alpha, "beta", "/dev/ttyS0") && link_up(&pair.alpha, "beta", "eth0"))
+        Ok(!pair.alpha.link_up("beta", "/dev/ttyS0") && pair.alpha.link_up("beta", "eth0"))
     });
     assert_eq!(pair.alpha.sees("beta"), "active");
     pair.cable.restore();
-    pair.wait("the serial link up again", |pair| Ok(link_up(&pair.alpha, "beta", "/dev/ttyS0")));
+    pair.wait("the serial link up again", |pair| Ok(pair.alpha.link_up("beta", "/dev/ttyS0")));
 }
 
 #[test]
@@ -80,9 +69,8 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
     let mut pair = pair_over("bcast eth0\nbcast eth9\nserial /dev/ttyS9\n", "on", HARESOURCES);
     pair.up();
     for link in ["eth9", "/dev/ttyS9"] {
-        let found = medium(&pair.alpha, link);
-        assert_eq!(found["open"], false, "{found}");
-        assert!(found["detail"].as_str().is_some_and(|why| why.contains("eth9") || why.contains("ttyS9")), "{found}");
+        let found = medium(&pair.alpha, link).unwrap();
+        assert!(!found.open && (found.detail.contains("eth9") || found.detail.contains("ttyS9")), "{found:?}");
     }
     let status = pair.alpha.systole(&["status"]);
     assert_eq!(status.code(), Some(1), "a medium that is not open is a degraded node\n{}", status.out);
@@ -94,11 +82,11 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
     ] {
         pair.alpha.node.sh(line).unwrap().ok(line).unwrap();
     }
-    pair.wait("eth9 open", |pair| Ok(medium(&pair.alpha, "eth9")["open"] == true));
+    pair.wait("eth9 open", |pair| Ok(medium(&pair.alpha, "eth9").is_some_and(|medium| medium.open)));
     pair.alpha.node.sh("ip link del eth9").unwrap().ok("del").unwrap();
-    pair.wait("eth9 gone", |pair| Ok(medium(&pair.alpha, "eth9")["open"] == false));
+    pair.wait("eth9 gone", |pair| Ok(medium(&pair.alpha, "eth9").is_some_and(|medium| !medium.open)));
     pair.alpha.node.sh("ln -s /dev/ttyS0 /dev/ttyS9").unwrap().ok("ln").unwrap();
-    pair.wait("the tty open", |pair| Ok(medium(&pair.alpha, "/dev/ttyS9")["open"] == true));
+    pair.wait("the tty open", |pair| Ok(medium(&pair.alpha, "/dev/ttyS9").is_some_and(|medium| medium.open)));
 }
 
 /// Its address may come from a DHCP server, its VLAN from a program that starts later.
@@ -110,12 +98,12 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     pair.alpha.start();
     pair.beta.start();
     pair.wait("alpha to say what it lacks", |pair| {
-        let why = pair.alpha.status()["groups"][0]["why"].to_string();
+        let why = pair.alpha.why();
         Ok(why.contains("no interface here is in its network"))
     });
     pair.settled("beta");
     on_alpha(&pair, "ip addr add 192.168.1.1/24 brd + dev eth0");
-    pair.wait("eth0 to carry beats", |pair| Ok(link_up(&pair.beta, "alpha", "eth0")));
+    pair.wait("eth0 to carry beats", |pair| Ok(pair.beta.link_up("alpha", "eth0")));
     pair.settled("alpha");
     assert!(!pair.alpha.said().contains("failed here"), "{}", pair.logs());
     let from = pair.alpha.node.unplug().unwrap();
@@ -131,21 +119,21 @@ fn a_stuck_serial_line_delays_no_beat_elsewhere() {
     pair.cable.stall(true);
     let mut oldest = 0;
     pair.wait("the stuck line to be noticed", |pair| {
-        let link = entry(&entry(&pair.beta.status(), "nodes", "name", "alpha"), "links", "link", "eth0");
-        oldest = oldest.max(link["last_beat_ms"].as_u64().unwrap_or(u64::MAX));
-        Ok(medium(&pair.alpha, "/dev/ttyS0")["open"] == false)
+        let link = pair.beta.status().node("alpha").link("eth0");
+        oldest = oldest.max(link.last_beat_ms.unwrap_or(u64::MAX));
+        Ok(medium(&pair.alpha, "/dev/ttyS0").is_some_and(|medium| !medium.open))
     });
     // Beats every 20 ms; one that waited for the line would have waited for seconds.
     assert!(oldest < 1500, "a beat on eth0 was {oldest} ms old while the serial line was stuck\n{}", pair.logs());
     pair.cable.stall(false);
-    pair.wait("the line to move again", |pair| Ok(medium(&pair.alpha, "/dev/ttyS0")["open"] == true));
-    pair.wait("and to be heard", |pair| Ok(link_up(&pair.beta, "alpha", "/dev/ttyS0")));
+    pair.wait("the line to move again", |pair| Ok(medium(&pair.alpha, "/dev/ttyS0").is_some_and(|medium| medium.open)));
+    pair.wait("and to be heard", |pair| Ok(pair.beta.link_up("alpha", "/dev/ttyS0")));
 }
 
 /// Both nodes say of all ping nodes that they answer, or that they do not.
 fn reached(pair: &Pair, alive: bool) -> bool {
-    let all = [&pair.alpha, &pair.beta].map(|member| member.status()["pings"].as_array().cloned().unwrap_or_default());
-    all.iter().all(|pings| pings.len() == 2 && pings.iter().all(|ping| ping["alive"] == alive))
+    let all = [&pair.alpha, &pair.beta].map(|member| member.status().pings);
+    all.iter().all(|pings| pings.len() == 2 && pings.iter().all(|ping| ping.alive == alive))
 }
 
 #[test]

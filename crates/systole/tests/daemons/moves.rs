@@ -1,8 +1,7 @@
 //! Planned moves of a warm group, as its clients see them: with real daemons and real Apache, nobody loses a connection.
 //! Not here: what is warm and when (warm.rs).
-use crate::pair::{ADDRESS, Member, Pair, pair};
+use crate::pair::{ADDRESS, Pair, pair};
 use std::net::{IpAddr, Ipv6Addr};
-use std::process::Command;
 use std::time::{Duration, Instant};
 use systole_lab::{Download, Prober, Turn};
 
@@ -17,15 +16,10 @@ const SIX: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x236);
 /// What a move leaves on the old owner while it serves on.
 const LEFT: &str = "ip route show table local proto 115; ip -6 route show table local proto 115; nft list tables";
 
-fn ready(member: &Member) -> bool {
-    let group = member.status()["groups"][0].clone();
-    group["warm"]["here"] == "warm" && group["fitness"] == "fit"
-}
-
 /// A pair that is ready, with a large page on both, and on each another one.
 fn warm_pair() -> Pair {
     let mut pair = pair("on", GROUP);
-    client_runs(&pair, "ip address add fd00::100/64 dev eth0 nodad");
+    pair.client.run("ip address add fd00::100/64 dev eth0 nodad").unwrap();
     for (member, letter, six) in [(&pair.alpha, b'a', "fd00::1"), (&pair.beta, b'b', "fd00::2")] {
         member.node.sh(&format!("ip address add {six}/64 dev eth0 nodad")).unwrap().ok("an IPv6 address").unwrap();
         std::fs::write(member.node.disk("/var/www/html/large"), vec![letter; SIZE]).unwrap();
@@ -35,14 +29,8 @@ fn warm_pair() -> Pair {
         std::fs::write(&file, text.replace("deadtime 2", "deadtime 10").replace("initdead 4", "initdead 20")).unwrap();
     }
     pair.up();
-    pair.wait("both to be ready", |pair| Ok(ready(&pair.alpha) && ready(&pair.beta)));
+    pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
     pair
-}
-
-fn client_runs(pair: &Pair, command: &str) {
-    let client = pair.client.pid().to_string();
-    let words = ["--net", "--target", &client].into_iter().chain(command.split(' '));
-    assert!(Command::new("nsenter").args(words).status().unwrap().success(), "{command}");
 }
 
 fn eager(pair: &Pair, address: IpAddr) -> Prober {
@@ -83,7 +71,7 @@ fn ten_moves(address: IpAddr) {
     let checked = pair.alpha.systole(&["check"]).out;
     assert!(checked.contains("planned moves lose no connection"), "{checked}");
     let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
-    let group = pair.alpha.status()["groups"][0]["key"].as_str().unwrap().to_owned();
+    let group = pair.alpha.status().group().key;
     for turn in 0..10 {
         let (here, there, to) =
             if turn % 2 == 0 { (&pair.alpha, &pair.beta, "beta") } else { (&pair.beta, &pair.alpha, "alpha") };
@@ -135,7 +123,7 @@ fn all_ask_anew(address: IpAddr) {
     let forget = "ip neighbour flush dev eth0 nud reachable nud stale nud delay nud probe";
     for _ in 0..20 {
         pair.alpha.node.sh(forget).unwrap();
-        client_runs(&pair, forget);
+        pair.client.run(forget).unwrap();
         let (now, before) = (Instant::now(), download.got());
         pair.wait("both to be served", |_| {
             Ok(prober.look(|seen| seen.steady(now, "beta", 50)) && download.got() > before)

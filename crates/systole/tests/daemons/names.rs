@@ -1,8 +1,8 @@
 //! The names of Heartbeat's tools on a real pair: outputs and exit statuses while the daemon runs, is down, stands
 //! still; starting, stopping, moving by them; the scripts of rc.d.
 //! Not here: each single answer (ctl/compat), what two nodes do to each other (cluster.rs).
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Finished, Original};
 
@@ -90,8 +90,8 @@ fn stands_still(pair: &mut Pair) {
 
     // Hands that hangs is replaced; what was asked of it is lost, and said to be.
     for (tool, code) in [("cl_status hbstatus", 13), ("hb_standby", 1)] {
-        let hands = Pid::from_raw(i32::try_from(pair.alpha.hands()[0]).unwrap()).unwrap();
-        kill_process(hands, Signal::STOP).unwrap();
+        let hands = pair.alpha.hands()[0];
+        assert!(signal(&[hands], Signal::STOP));
         refuses(pair, tool, code, "closed the connection before it answered");
         pair.wait("an answer of the next one", |pair| Ok(ask(&pair.alpha, "cl_status hbstatus").0 == Some(0)));
     }
@@ -160,10 +160,10 @@ fn heartbeat_starts_and_stops_the_node() {
 
     let seen = pair.alpha.node.processes().unwrap();
     let heart = seen.iter().find(|p| p.line == "systoled --log syslog").expect("started under its own name");
-    let heart = Pid::from_raw(i32::try_from(heart.pid).unwrap()).unwrap();
-    kill_process(heart, Signal::STOP).unwrap();
+    let heart = heart.pid;
+    assert!(signal(&[heart], Signal::STOP));
     refuses(&pair, "heartbeat -k", 1, "is suspended (SIGSTOP)");
-    kill_process(heart, Signal::CONT).unwrap();
+    assert!(signal(&[heart], Signal::CONT));
 
     says(&pair, "heartbeat -k", 0, "");
     says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");

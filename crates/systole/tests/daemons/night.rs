@@ -1,16 +1,12 @@
 //! What somebody needs who is woken at night, on two machines of the lab: one notice for one event, the history of both nodes,
 //! and a drill that leaves everything as it was, also when it is killed. Not here: the page (web).
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
+use crate::told::notices;
 use rustix::process::Signal;
 use std::time::Instant;
 
 /// Each notice ends with a line that no notice has.
 const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
-
-fn notices(member: &Member) -> Vec<String> {
-    let text = std::fs::read_to_string(member.node.disk("/var").join("notices")).unwrap_or_default();
-    text.split("===\n").filter(|notice| !notice.is_empty()).map(str::to_owned).collect()
-}
 
 /// Where such a line stands last in a history.
 fn at(told: &str, line: &str) -> usize {
@@ -21,9 +17,7 @@ fn at(told: &str, line: &str) -> usize {
 #[test]
 fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
     let mut pair = pair("off", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "rc.d/notice", SCRIPT, 0o755);
-    }
+    pair.write("rc.d/notice", SCRIPT, 0o755);
     pair.up();
     pair.wait("the notice of the start", |pair| Ok(!notices(&pair.alpha).is_empty()));
     let before = notices(&pair.beta).len();
@@ -110,14 +104,6 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
     assert!(refused.code() == Some(1) && refused.err.contains("not well"), "{refused:?}");
 }
 
-fn kill(pids: &[u32]) {
-    for pid in pids {
-        let pid = rustix::process::Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap();
-        // A child may have ended with its parent.
-        let _ = rustix::process::kill_process(pid, Signal::KILL);
-    }
-}
-
 #[test]
 fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     let mut pair = pair("on", HARESOURCES);
@@ -132,7 +118,7 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
         assert!(moved.code() == Some(1) && moved.err.contains("systole maintenance off"), "{moved:?}");
     }
 
-    kill(&pair.alpha.apache());
+    signal(&pair.alpha.apache(), Signal::KILL);
     pair.wait("the word that it is left", |pair| Ok(pair.alpha.said().contains("left as it is during maintenance")));
     let status = pair.alpha.systole(&["status"]);
     assert!(status.code() == Some(2) && status.out.contains("is left so for maintenance"), "{status:?}");
@@ -142,7 +128,7 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     let unheard = |member: &Member| member.said().contains("nothing is taken over during maintenance");
     pair.wait("beta alone", |pair| Ok(pair.beta.sees("alpha") == "dead" && unheard(&pair.beta)));
     let heart = pair.alpha.daemon().pid();
-    kill(&[heart]);
+    signal(&[heart], Signal::KILL);
     pair.wait("hands without heart", |pair| {
         Ok(pair.alpha.said().contains("Services run on here for the next systoled"))
     });
@@ -167,9 +153,7 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
 #[test]
 fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_tells_people() {
     let mut pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "rc.d/notice", SCRIPT, 0o755);
-    }
+    pair.write("rc.d/notice", SCRIPT, 0o755);
     pair.up();
     // In its title; the other node may have it among the details of another one.
     let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NOT taken over"));

@@ -1,7 +1,7 @@
 //! The order in which a group leaves a machine: from the last in the line to the first, the address last of all; where another
 //! machine has the address too it goes before everything else. On two machines of the lab.
-use crate::pair::{HARESOURCES, Member, Pair, pair, pair_over, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, Member, Pair, pair, pair_over, signal, write};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
@@ -9,13 +9,6 @@ use systole_lab::Turn;
 const TWO: Duration = Duration::from_millis(300);
 /// So long the Apache of the loser does not end.
 const STUCK: Duration = Duration::from_secs(5);
-
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids {
-        // It may have ended.
-        let _ = kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), signal);
-    }
-}
 
 /// What runs on a machine, Apache apart.
 fn rest(member: &Member) -> Vec<u32> {
@@ -25,10 +18,7 @@ fn rest(member: &Member) -> Vec<u32> {
 
 /// Addresses of machines that are stopped stay, as those of a virtual machine that stands still with its kernel.
 fn stays(pair: &Pair) {
-    for member in [&pair.alpha, &pair.beta] {
-        let text = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
-        write(&member.node, "ha.cf", &format!("{text}#@ expire off\n"), 0o644);
-    }
+    pair.edit(|text| format!("{text}#@ expire off\n"));
 }
 
 /// Other times than those of most tests.
@@ -89,9 +79,7 @@ fn in_a_planned_stop_the_address_stays_until_its_turn_however_long_a_service_tak
     let mut pair = pair("off", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop\n");
     let shop = "#!/bin/sh\ncase $1 in\nstart) touch /run/shop;;\nstop) sleep 3; rm -f /run/shop;;\n\
                 status) [ -e /run/shop ] && echo running || echo stopped;;\nesac\n";
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "resource.d/shop", shop, 0o755);
-    }
+    pair.write("resource.d/shop", shop, 0o755);
     pair.up();
     let from = Instant::now();
     let said = pair.alpha.systole(&["standby"]);

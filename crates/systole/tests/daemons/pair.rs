@@ -1,45 +1,53 @@
-//! Two real daemons on two lab machines with fast times, real Apache, and eyes on page and address.
+//! The lab's pair as tests use it: fast times, real Apache, and calls that panic with the logs of both daemons.
 //! Not here: any scenario.
 
 use crate::{asked, levels};
 use rustix::process::Signal;
-use std::net::Ipv4Addr;
-use std::os::unix::fs::PermissionsExt;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_lab::{Client, Finished, Holders, Lab, Machine, Node, NullModem, Prober, Process, Stop, Turn};
+use systole_lab::{Finished, Logs, Node, Process, Seen, Status, Stop, Turn, Wiring};
 
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 236);
+pub use systole_lab::{ADDRESS, signal};
+
 pub const DEADTIME: Duration = Duration::from_secs(2);
 pub const INITDEAD: Duration = Duration::from_secs(4);
 /// How long a test waits for what must come before it gives up.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// So often a second the page is asked for. Who wants to know what becomes of each request asks more, by a prober of its own.
+/// Requests for the page in a second. A test that needs more has a prober of its own.
 const ASKED: u32 = 50;
 
-/// Where the browser is, and what is outside of the network.
-pub const CLIENT: &str = "192.168.1.100";
 pub const HARESOURCES: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
-pub struct Pair {
-    // Dropped in this order.
-    pub prober: Prober,
-    pub holders: Arc<Holders>,
-    pub alpha: Member,
-    pub beta: Member,
-    pub cable: NullModem,
-    pub client: Client,
-    stop: Stop,
-    pub lab: Lab,
+pub struct Pair<M = Member> {
+    inner: systole_lab::Pair<M>,
+    /// The pages of one second.
     steady: usize,
     _turn: Option<Turn>,
 }
 
 pub struct Member {
-    daemon: Option<Process>,
+    inner: systole_lab::Member,
     record: bool,
-    pub node: Node,
 }
+
+/// Gives a type the fields and methods of its field `inner`.
+macro_rules! wraps {
+    ($outer:ident $(<$m:ident>)?, $inner:ty) => {
+        impl$(<$m>)? std::ops::Deref for $outer$(<$m>)? {
+            type Target = $inner;
+            fn deref(&self) -> &$inner {
+                &self.inner
+            }
+        }
+        impl$(<$m>)? std::ops::DerefMut for $outer$(<$m>)? {
+            fn deref_mut(&mut self) -> &mut $inner {
+                &mut self.inner
+            }
+        }
+    };
+}
+pub(crate) use wraps;
+wraps!(Pair<M>, systole_lab::Pair<M>);
+wraps!(Member, systole_lab::Member);
 
 /// The media of the tutorial.
 pub const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
@@ -51,45 +59,26 @@ pub fn pair(auto_failback: &str, haresources: &str) -> Pair {
 
 /// The same over other media.
 pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
-    let turn = Turn::take();
-    Pair { _turn: Some(turn), ..made(media, auto_failback, haresources) }
+    Pair::new(Some(Turn::take()), PATIENCE, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
 }
 
-/// One of several pairs of a test that is alone; its page is asked for `second` times a second, so that many
-/// browsers do not eat the machine.
+/// The same with this ha.cf and the usual group.
+pub fn pair_with(ha_cf: &str) -> Pair {
+    Pair::new(Some(Turn::take()), PATIENCE, |node| equipped(node, ha_cf, HARESOURCES))
+}
+
+/// One of several pairs of a test that runs alone. Its page is asked for only `second` times a second, to spare the machine.
 pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> Pair {
-    let mut pair = made(MEDIA, auto_failback, haresources);
-    pair.prober = pair.client.probe_every(ADDRESS, Duration::from_secs(1) / second).unwrap();
-    pair.steady = usize::try_from(second).unwrap();
-    pair
+    let mut pair = Pair::new(None, PATIENCE, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
+    pair.browse(Duration::from_secs(1) / second).unwrap();
+    Pair { steady: second as usize, ..pair }
 }
 
-fn made(media: &str, auto_failback: &str, haresources: &str) -> Pair {
-    let stop = Stop::new().unwrap();
-    let lab = Lab::new(&stop).unwrap();
-    let cable = NullModem::new().unwrap();
-    let holders = Arc::new(Holders::new(ADDRESS).unwrap());
-    let member = |name: &str, number: usize| {
-        let mut node = lab
-            .machine(Machine {
-                name: name.into(),
-                address: format!("192.168.1.{number}/24"),
-                program: Some(env!("CARGO_BIN_EXE_systole").into()),
-                serial: Some(cable.ends()[number - 1].clone()),
-            })
-            .unwrap();
-        node.watched_by(&holders);
-        node.routed_by(CLIENT).unwrap();
-        node.power_on().unwrap();
-        write(&node, "ha.cf", &ha_cf(media, auto_failback), 0o644);
-        write(&node, "haresources", haresources, 0o644);
-        write(&node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
-        Member { daemon: None, record: false, node }
-    };
-    let (alpha, beta) = (member("alpha", 1), member("beta", 2));
-    let client = lab.client(&format!("{CLIENT}/24")).unwrap();
-    let prober = client.probe_every(ADDRESS, Duration::from_secs(1) / ASKED).unwrap();
-    Pair { prober, holders, alpha, beta, cable, client, stop, lab, steady: ASKED as usize, _turn: None }
+fn equipped(node: Node, ha_cf: &str, haresources: &str) -> Member {
+    write(&node, "ha.cf", ha_cf, 0o644);
+    write(&node, "haresources", haresources, 0o644);
+    write(&node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
+    Member::new(node)
 }
 
 fn ha_cf(media: &str, auto_failback: &str) -> String {
@@ -101,10 +90,11 @@ fn ha_cf(media: &str, auto_failback: &str) -> String {
 
 /// Writes a file into the machine's /etc/ha.d.
 pub fn write(node: &Node, name: &str, text: &str, mode: u32) {
-    let path = node.disk("/etc/ha.d").join(name);
-    std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
+    node.write(name, text, mode).unwrap();
+}
+
+pub fn kill(pid: u32) {
+    assert!(signal(&[pid], Signal::KILL), "there is no process {pid}");
 }
 
 impl Pair {
@@ -113,6 +103,10 @@ impl Pair {
         self.alpha.start();
         self.beta.start();
         self.settled("alpha");
+        self.both_active();
+    }
+
+    pub fn both_active(&self) {
         self.wait("both to know each other active", |pair| {
             Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
         });
@@ -123,28 +117,52 @@ impl Pair {
         (self.alpha.record, self.beta.record) = (on, on);
     }
 
-    /// Waits until `condition` holds; a failure shows what both daemons said.
-    pub fn wait(&self, what: &str, mut condition: impl FnMut(&Pair) -> anyhow::Result<bool>) {
-        let seen = self.stop.until(PATIENCE, || Ok(condition(self)?.then_some(()))).unwrap();
-        assert!(seen.is_some(), "waited {PATIENCE:?} for: {what}\n{}", self.logs());
+    /// Writes a file into /etc/ha.d of both machines.
+    pub fn write(&self, name: &str, text: &str, mode: u32) {
+        self.both().into_iter().for_each(|member| write(&member.node, name, text, mode));
     }
 
-    /// What both daemons said.
-    pub fn logs(&self) -> String {
-        let log = |member: &Member| format!("--- {}\n{}", member.node.name(), member.said());
-        format!("{}{}", log(&self.alpha), log(&self.beta))
+    /// Changes ha.cf on both machines.
+    pub fn edit(&self, change: impl Fn(&str) -> String) {
+        for member in self.both() {
+            let old = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
+            assert_ne!(change(&old), old);
+            write(&member.node, "ha.cf", &change(&old), 0o644);
+        }
+    }
+}
+
+impl<M: Logs> Pair<M> {
+    pub fn new(turn: Option<Turn>, patience: Duration, mut equip: impl FnMut(Node) -> M) -> Pair<M> {
+        let wiring = Wiring { program: Some(env!("CARGO_BIN_EXE_systole").as_ref()), patience, ..Wiring::default() };
+        let mut inner = systole_lab::Pair::new(&Stop::new().unwrap(), &wiring, |node| Ok(equip(node))).unwrap();
+        inner.browse(Duration::from_secs(1) / ASKED).unwrap();
+        Pair { inner, steady: ASKED as usize, _turn: turn }
+    }
+
+    /// Waits until `condition` holds; a failure shows what both daemons said.
+    #[track_caller]
+    pub fn wait(&self, what: &str, mut condition: impl FnMut(&Self) -> anyhow::Result<bool>) {
+        if let Err(error) = self.until(what, |_| Ok(condition(self)?.then_some(()))) {
+            panic!("{error:#}");
+        }
     }
 
     /// Waits for a good page of `who` after `from`.
     pub fn page(&self, who: &str, from: Instant) {
-        self.wait(&format!("a page of {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who)).is_some()));
+        self.first_page(who, from).unwrap();
     }
 
     /// Waits until `who` has answered a second long, and holds the address alone.
     pub fn settled(&self, who: &str) {
+        self.settled_after(who, self.steady);
+    }
+
+    /// Waits until `who` has given `count` pages in a row, and holds the address alone.
+    pub fn settled_after(&self, who: &str, count: usize) {
         let from = Instant::now();
-        self.wait(&format!("{} pages in a row of {who}, sole holder", self.steady), |pair| {
-            Ok(pair.serves(who, from) && pair.holders.now()? == [who])
+        self.wait(&format!("{count} pages in a row of {who}, sole holder"), |pair| {
+            Ok(pair.prober.look(|seen| seen.steady(from, who, count)) && pair.holders.now()? == [who])
         });
     }
 
@@ -153,7 +171,7 @@ impl Pair {
         self.prober.look(|seen| seen.steady(from, who, self.steady))
     }
 
-    /// Waits until `who` has answered a second long, whoever else holds the address behind a silent port.
+    /// Waits until `who` has answered a second long, even if another holds the address behind a silent port.
     pub fn answering(&self, who: &str) {
         let from = Instant::now();
         self.wait(&format!("{} pages in a row of {who}", self.steady), |pair| Ok(pair.serves(who, from)));
@@ -161,19 +179,18 @@ impl Pair {
 
     /// Nobody but `who` has answered, and nobody else has held the address, since `from`.
     pub fn undisturbed(&self, who: &str, from: Instant) {
-        let now = Instant::now();
         let others = self.prober.look(|seen| {
             let recent = seen.answers.iter().filter(|answer| answer.asked > from);
             recent.filter(|answer| answer.who.as_deref().is_some_and(|name| name != who)).count()
         });
         assert_eq!(others, 0, "pages of others\n{}", self.logs());
-        assert_eq!(self.holders.two_at_once(from, now).unwrap(), Duration::ZERO, "{}", self.logs());
+        self.never_two(from);
         assert_eq!(self.holders.now().unwrap(), [who], "{}", self.logs());
     }
 
     /// No two machines have held the address at once since `from`.
     pub fn never_two(&self, from: Instant) {
-        assert_eq!(self.holders.two_at_once(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());
+        assert_eq!(self.two_since(from).unwrap(), Duration::ZERO, "{}", self.logs());
     }
 }
 
@@ -183,12 +200,22 @@ impl Drop for Member {
     }
 }
 
+impl Logs for Member {
+    fn logs(&self) -> String {
+        format!("--- {}\n{}", self.name(), self.said())
+    }
+}
+
 impl Member {
+    pub fn new(node: Node) -> Member {
+        Member { inner: systole_lab::Member::new(node), record: false }
+    }
+
     pub fn start(&mut self) {
         levels::give(&self.node);
         let words: &[&str] = &["systoled", "--log", "human", "--record"];
         let words = if self.record { words } else { &words[..3] };
-        self.daemon = Some(self.node.spawn("systoled", words).unwrap());
+        self.launch(words).unwrap();
     }
 
     /// Stops the daemon in good order and waits for its end.
@@ -207,35 +234,47 @@ impl Member {
         self.daemon.as_mut().unwrap()
     }
 
-    /// What its daemons said so far.
-    pub fn said(&self) -> String {
-        let text = self.daemon.as_ref().map(|daemon| std::fs::read(daemon.log()).unwrap_or_default());
-        String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
+    pub fn systole(&self, words: &[&str]) -> Finished {
+        self.command(words).unwrap()
     }
 
-    pub fn systole(&self, words: &[&str]) -> Finished {
-        let all: Vec<&str> = ["systole"].iter().chain(words).copied().collect();
-        self.node.run(&all).unwrap()
+    /// Runs a line of shell that must succeed, and gives its output.
+    #[track_caller]
+    pub fn sh(&self, line: &str) -> String {
+        self.node.sh(line).unwrap().ok(line).unwrap().out
+    }
+
+    /// Breaks the configuration of Apache, or mends it.
+    pub fn spoil(&self, spoilt: bool) {
+        let file = self.node.disk("/etc/apache2/ports.conf");
+        let good = std::fs::read_to_string(&file).unwrap().replace("\nNonsense on\n", "");
+        std::fs::write(&file, if spoilt { format!("{good}\nNonsense on\n") } else { good }).unwrap();
     }
 
     /// The state of `other` as this node's status has it; empty while no daemon answers.
     pub fn sees(&self, other: &str) -> String {
-        let status = self.status();
-        let nodes = status["nodes"].as_array().cloned().unwrap_or_default();
-        let state = nodes.iter().find(|node| node["name"] == other).map(|node| node["state"].clone());
-        state.and_then(|state| state.as_str().map(str::to_owned)).unwrap_or_default()
+        self.status().node(other).state
     }
 
     /// Does this node hear `other` on that link?
     pub fn link_up(&self, other: &str, link: &str) -> bool {
-        let all = |value: &serde_json::Value, list: &str| value[list].as_array().cloned().unwrap_or_default();
-        let node = all(&self.status(), "nodes").into_iter().find(|node| node["name"] == other);
-        node.is_some_and(|node| all(&node, "links").iter().any(|entry| entry["link"] == link && entry["up"] == true))
+        self.status().node(other).link(link).up
     }
 
-    /// What its daemon says of itself; null while none answers.
-    pub fn status(&self) -> serde_json::Value {
-        asked::status(&self.node)
+    /// Why the first group is as it is here.
+    pub fn why(&self) -> String {
+        self.status().group().why
+    }
+
+    /// Are the warm services of the first group ready for it?
+    pub fn ready(&self) -> bool {
+        let group = self.status().group();
+        group.is_warm() && group.fitness == "fit"
+    }
+
+    /// What its daemon says of itself; empty while none answers.
+    pub fn status(&self) -> Status {
+        Status::read(&asked::status(&self.node)).unwrap()
     }
 
     /// What `systole status --json` prints: all that and what follows from it, as troubles and protection.
@@ -245,18 +284,11 @@ impl Member {
 
     /// Process ids of the Apache here.
     pub fn apache(&self) -> Vec<u32> {
-        self.pids(|name, _| name == "apache2")
+        self.node.pids(Seen::is_apache).unwrap()
     }
 
     /// Process id of hands here.
     pub fn hands(&self) -> Vec<u32> {
-        self.pids(|_, line| line.ends_with(" hands"))
-    }
-
-    fn pids(&self, wanted: impl Fn(&str, &str) -> bool) -> Vec<u32> {
-        let all = self.node.processes().unwrap().into_iter();
-        let mut pids: Vec<u32> = all.filter(|p| !p.zombie && wanted(&p.name, &p.line)).map(|p| p.pid).collect();
-        pids.sort_unstable();
-        pids
+        self.node.pids(Seen::is_hands).unwrap()
     }
 }

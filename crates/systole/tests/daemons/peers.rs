@@ -2,30 +2,19 @@
 //! heard in one direction only. Named in `status`, alive, and not taken from.
 //! Not here: the same in virtual time (scenarios/wrong-key-*), groups without an address (core).
 use crate::hostile::frames::{frame, sha1};
-use crate::pair::{HARESOURCES, INITDEAD, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, INITDEAD, Member, pair, write};
 use std::time::Instant;
 use systole_core::{Body, Generation, Message, NodeName, NodeState, Sequence, Uuid};
 use systole_wire::encode_net;
 
 const NONE: [u32; 0] = [];
 
-/// The named states of `other` as that node's status has them.
-fn named(member: &Member, other: &str) -> Vec<serde_json::Value> {
-    let nodes = member.status()["nodes"].as_array().cloned().unwrap_or_default();
-    let node = nodes.into_iter().find(|node| node["name"] == other).unwrap_or_default();
-    node["named"].as_array().cloned().unwrap_or_default()
-}
-
 fn has(member: &Member, other: &str, word: &str) -> bool {
-    named(member, other).iter().any(|state| state == word || state.get(word).is_some())
+    member.status().node(other).named.iter().any(|state| state == word || state.get(word).is_some())
 }
 
 fn key(member: &Member, secret: &str) {
     write(&member.node, "authkeys", &format!("auth 1\n1 sha1 {secret}\n"), 0o600);
-}
-
-fn both_active(pair: &Pair) {
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
 }
 
 #[test]
@@ -43,7 +32,7 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     pair.settled(&winner);
     let (won, lost) = if winner == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
     pair.wait("the other one to say why it waits", |_| {
-        let why = lost.status()["groups"][0]["why"].as_str().unwrap_or_default().to_owned();
+        let why = lost.why();
         Ok(why.contains("speaks with another key than ours, service alive"))
     });
     while from.elapsed() < INITDEAD * 3 {
@@ -63,8 +52,8 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     lost.stop();
     key(lost, if winner == "alpha" { "a-secret-of-the-test" } else { "not-the-one-of-alpha" });
     lost.start();
-    both_active(&pair);
-    assert!(named(&pair.alpha, "beta").is_empty() && named(&pair.beta, "alpha").is_empty());
+    pair.both_active();
+    assert!(pair.alpha.status().node("beta").named.is_empty() && pair.beta.status().node("alpha").named.is_empty());
     pair.never_two(mended);
 }
 
@@ -105,9 +94,9 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
     pair.settled("alpha");
     assert_eq!(pair.beta.node.sh("nft delete table ip deaf").unwrap().code(), Some(0));
     pair.cable.restore();
-    both_active(&pair);
+    pair.both_active();
     pair.wait("alpha to say that it is over", |pair| Ok(pair.alpha.said().contains("Node beta hears us again.")));
-    assert!(named(&pair.alpha, "beta").is_empty());
+    assert!(pair.alpha.status().node("beta").named.is_empty());
     pair.undisturbed("alpha", from);
 }
 

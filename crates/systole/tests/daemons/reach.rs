@@ -1,6 +1,6 @@
 //! Ping nodes and who serves, with real daemons on two machines of the lab: a difference that lasts hands over, what both
 //! lose moves nothing. In virtual time: crates/core/src/cluster/tests/reach.rs.
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, Member, Pair, pair, pair_with};
 use std::time::{Duration, Instant};
 
 const WITH_PING: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nudpport 694\nbcast eth0\nserial /dev/ttyS0\n\
@@ -9,25 +9,17 @@ const DEAF: &str = "nft 'add table ip noping; add chain ip noping in { type filt
                     add rule ip noping in icmp type echo-reply drop'";
 
 fn watched() -> Pair {
-    let pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", WITH_PING, 0o644);
-    }
-    pair
+    pair_with(WITH_PING)
 }
 
 fn reaches(member: &Member) -> bool {
-    member.status()["pings"][0]["alive"] == true
+    member.status().pings.first().is_some_and(|ping| ping.alive)
 }
 
 fn lose(member: &Member, lost: bool) {
     let command = if lost { DEAF } else { "nft delete table ip noping" };
     let done = member.node.sh(command).unwrap();
     assert_eq!(done.code(), Some(0), "{}", done.err);
-}
-
-fn why(member: &Member) -> String {
-    member.status()["groups"][0]["why"].as_str().unwrap_or_default().to_owned()
 }
 
 #[test]
@@ -40,7 +32,7 @@ fn who_reaches_more_ping_nodes_for_long_enough_serves() {
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
     assert!(from.elapsed() >= Duration::from_secs(2), "deadping was not over");
     pair.settled("beta");
-    assert!(why(&pair.beta).contains("which reaches fewer ping nodes"), "{}", why(&pair.beta));
+    assert!(pair.beta.why().contains("which reaches fewer ping nodes"), "{}", pair.beta.why());
     assert!(pair.alpha.said().contains("ping node(s) answer this node"), "{}", pair.alpha.said());
     let away = Instant::now();
     while away.elapsed() < Duration::from_secs(8) {
@@ -73,34 +65,23 @@ fn what_both_lose_moves_nothing() {
     pair.undisturbed("alpha", from);
 }
 
-/// In the network of the client, as somebody who sits there.
-fn at_the_client(pair: &Pair, words: &str) {
-    let pid = pair.client.pid().to_string();
-    let mut command = std::process::Command::new("nsenter");
-    let done = command.args(["--net", "--target", &pid, "ip"]).args(words.split(' ')).output().unwrap();
-    assert!(done.status.success(), "ip {words}: {}", String::from_utf8_lossy(&done.stderr));
-}
-
 fn unanswered(member: &Member) -> bool {
-    let status = member.status();
-    status["rivals"].as_array().is_some_and(|all| all.iter().any(|one| one["unanswered"] == true))
+    member.status().rivals.iter().any(|rival| rival.unanswered)
 }
 
 #[test]
 fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it() {
     let mut pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", &WITH_PING.replace("ping 192.168.1.100", "#@ ping gateway"), 0o644);
-    }
+    pair.write("ha.cf", &WITH_PING.replace("ping 192.168.1.100", "#@ ping gateway"), 0o644);
     pair.up();
     pair.wait("both to reach the gateway", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
     // A table that no announcement changes.
-    at_the_client(&pair, "neigh replace 192.168.1.236 lladdr 02:00:00:00:00:99 dev eth0 nud permanent");
+    pair.client.run("ip neigh replace 192.168.1.236 lladdr 02:00:00:00:00:99 dev eth0 nud permanent").unwrap();
     pair.wait("alpha to say that its address is not answered", |pair| Ok(unanswered(&pair.alpha)));
     let troubles = pair.alpha.shown()["troubles"].to_string();
     assert!(troubles.contains("192.168.1.100 answers this node, but not 192.168.1.236"), "{troubles}");
-    at_the_client(&pair, "neigh delete 192.168.1.236 dev eth0");
+    pair.client.run("ip neigh delete 192.168.1.236 dev eth0").unwrap();
     pair.wait("alpha to say that it is", |pair| Ok(!unanswered(&pair.alpha)));
     pair.settled("alpha");
     pair.never_two(from);

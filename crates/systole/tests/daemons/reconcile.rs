@@ -6,10 +6,6 @@ use std::time::Instant;
 const DEL: &str = "ip addr del 192.168.1.236/24 dev eth0";
 const ADD: &str = "ip addr add 192.168.1.236/24 dev eth0";
 
-fn sh(member: &Member, line: &str) {
-    member.node.sh(line).unwrap().ok(line).unwrap();
-}
-
 fn has_it(member: &Member) -> bool {
     member.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out.contains("192.168.1.236/")
 }
@@ -19,7 +15,7 @@ fn a_restarted_network_costs_no_move() {
     let mut pair = pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    sh(&pair.alpha, "ip addr flush dev eth0; sleep 0.5; ip addr add 192.168.1.1/24 brd + dev eth0");
+    pair.alpha.sh("ip addr flush dev eth0; sleep 0.5; ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     // Where lifetimes are as short as here, a busy machine may have to wait for the next beat.
@@ -51,22 +47,21 @@ fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unf
     let mut pair = pair("off", HARESOURCES);
     pair.up();
     for count in 1..=3 {
-        sh(&pair.beta, ADD);
+        pair.beta.sh(ADD);
         let told = |member: &Member| member.said().matches("192.168.1.236 was added here by somebody else").count();
         pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && told(&pair.beta) == count));
     }
-    let group = |member: &Member| member.status()["groups"][0].clone();
-    assert_eq!(group(&pair.beta)["fitness"], "fit");
-    sh(&pair.beta, ADD);
-    pair.wait("beta to say so", |pair| Ok(group(&pair.beta)["fitness"] == "failed"));
-    let why = group(&pair.beta)["why"].to_string();
+    assert_eq!(pair.beta.status().group().fitness, "fit");
+    pair.beta.sh(ADD);
+    pair.wait("beta to say so", |pair| Ok(pair.beta.status().group().fitness == "failed"));
+    let why = pair.beta.why();
     assert!(why.contains("another program adds it here again and again"), "{why}");
-    assert_eq!(group(&pair.alpha)["here"], "running");
-    sh(&pair.beta, DEL);
+    assert_eq!(pair.alpha.status().group().here, "running");
+    pair.beta.sh(DEL);
     // What is asked for after that is refused with the reason, until somebody says that it is mended.
     assert_eq!(pair.alpha.systole(&["standby"]).code(), Some(1));
     assert_eq!(pair.beta.systole(&["cleanup"]).code(), Some(0));
-    pair.wait("beta to be fit", |pair| Ok(group(&pair.beta)["fitness"] == "fit"));
+    pair.wait("beta to be fit", |pair| Ok(pair.beta.status().group().fitness == "fit"));
     pair.settled("alpha");
 }
 
@@ -76,13 +71,13 @@ fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
     pair.up();
     let from = Instant::now();
     // The client is a neighbour: without that route it gets no page.
-    sh(&pair.alpha, "ip route flush dev eth0");
+    pair.alpha.sh("ip route flush dev eth0");
     let troubles = |pair: &Pair| pair.alpha.shown()["troubles"].to_string();
     pair.wait("alpha to name the default route", |pair| {
         Ok(troubles(pair).contains("put it back: ip route add default via 192.168.1.100 dev eth0"))
     });
     pair.settled("alpha");
-    sh(&pair.alpha, "ip route add default via 192.168.1.100 dev eth0");
+    pair.alpha.sh("ip route add default via 192.168.1.100 dev eth0");
     pair.wait("alpha to be content", |pair| Ok(pair.alpha.shown()["troubles"] == serde_json::json!([])));
     let said = pair.alpha.said();
     for words in

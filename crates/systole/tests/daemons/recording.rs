@@ -1,7 +1,6 @@
 //! Recordings of a real pair: power cut, takeover, failback, standby, killed hands; all play to the same decisions.
 //! Not here: damaged recordings (systole-sim), the files themselves (hands/record).
-use crate::pair::{HARESOURCES, Pair, pair};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, kill, pair};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
@@ -13,10 +12,6 @@ fn files(node: &Node) -> Vec<PathBuf> {
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
-}
-
-fn both_active(pair: &Pair) {
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
 }
 
 #[test]
@@ -34,14 +29,14 @@ fn recordings_of_a_real_pair_play_to_the_same_decisions() {
     pair.alpha.start();
     pair.page("alpha", on);
     pair.settled("alpha");
-    both_active(&pair);
+    pair.both_active();
     let done = pair.alpha.systole(&["standby"]);
     assert_eq!(done.code(), Some(0), "{}{}", done.out, done.err);
     pair.settled("beta");
 
     let hands = pair.beta.hands();
     for pid in &hands {
-        kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), Signal::KILL).unwrap();
+        kill(*pid);
     }
     pair.wait("new hands that answer", |pair| Ok(pair.beta.hands() != hands && pair.beta.sees("alpha") == "active"));
     pair.alpha.stop();

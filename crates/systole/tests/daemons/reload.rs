@@ -10,7 +10,7 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let lives = |pair: &Pair| [&pair.alpha, &pair.beta].map(|member| member.status()["generation"].clone());
+    let lives = |pair: &Pair| [&pair.alpha, &pair.beta].map(|member| member.status().generation);
     let before = lives(&pair);
     let (old, new) = ("1 sha1 a-secret-of-the-test\n", "2 sha1 another-secret-of-the-test\n");
     for (keys, proves) in [
@@ -77,9 +77,7 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
     let (from, apache) = (Instant::now(), pair.alpha.apache());
     for change in 0..number("RELOADS", 4) {
         let more = if change % 2 == 0 { "alpha 192.168.1.237/24/eth0\n" } else { "" };
-        for member in [&pair.alpha, &pair.beta] {
-            write(&member.node, "haresources", &format!("{HARESOURCES}{more}"), 0o644);
-        }
+        pair.write("haresources", &format!("{HARESOURCES}{more}"), 0o644);
         // Without a unit the next daemon is for the user to start. Until it is there the other node refuses to go too.
         pair.wait("beta to read them", |pair| Ok(pair.beta.systole(&["reload"]).code() == Some(0)));
         pair.beta.start();
@@ -87,10 +85,9 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
         pair.alpha.start();
         pair.wait("both by the new files, and all of them served", |pair| {
             let (alpha, beta) = (pair.alpha.status(), pair.beta.status());
-            let groups = alpha["groups"].as_array().cloned().unwrap_or_default();
-            let serve =
-                groups.len() == 1 + usize::from(!more.is_empty()) && groups.iter().all(|g| g["here"] == "running");
-            Ok(serve && beta["hands"] == true && beta["groups"].as_array().is_some_and(|all| all.len() == groups.len()))
+            let groups = alpha.groups;
+            let serve = groups.len() == 1 + usize::from(!more.is_empty()) && groups.iter().all(|g| g.here == "running");
+            Ok(serve && beta.hands && beta.groups.len() == groups.len())
         });
     }
     pair.settled("alpha");

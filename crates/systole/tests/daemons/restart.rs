@@ -1,7 +1,7 @@
 //! A daemon is started again, killed or by plan, within the lifetime of its addresses: nothing moves. On two machines of the
 //! lab; in virtual time: scenarios/killed-and-back-*, scenarios/restart-*.
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{Member, Pair, kill, pair_with, signal};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// A lifetime of 8 s.
@@ -9,15 +9,7 @@ const SLOW: &str = "keepalive 500ms\nwarntime 3\ndeadtime 10\ninitdead 20\nudppo
                     auto_failback on\nnode alpha beta\n";
 
 fn slow_pair() -> Pair {
-    let pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", SLOW, 0o644);
-    }
-    pair
-}
-
-fn kill(pid: u32) {
-    kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::KILL).unwrap();
+    pair_with(SLOW)
 }
 
 /// Fast times, and a lifetime of a second; a long initdead costs two that hear each other nothing.
@@ -25,11 +17,7 @@ const FAST: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 60\nudppor
                     auto_failback on\nnode alpha beta\n";
 
 pub fn fast_pair(extra: &str) -> Pair {
-    let pair = pair("on", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", &format!("{FAST}{extra}"), 0o644);
-    }
-    pair
+    pair_with(&format!("{FAST}{extra}"))
 }
 
 /// `systole restart` on alpha; its daemon is gone afterwards.
@@ -62,10 +50,6 @@ fn kill_both(member: &mut Member) {
     }
 }
 
-fn why(member: &Member) -> String {
-    member.status()["groups"][0]["why"].as_str().unwrap_or_default().to_owned()
-}
-
 #[test]
 fn killed_and_back_within_the_lifetime_nothing_moves() {
     let mut pair = slow_pair();
@@ -76,7 +60,7 @@ fn killed_and_back_within_the_lifetime_nothing_moves() {
         // As the service manager does it.
         std::thread::sleep(Duration::from_secs(1));
         pair.alpha.start();
-        pair.wait("alpha to have kept it", |pair| Ok(why(&pair.alpha).contains("kept as it ran on")));
+        pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("kept as it ran on")));
         assert!(pair.alpha.said().contains("runs on here as it was; nothing was moved."), "{}", pair.alpha.said());
         pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
         pair.settled("alpha");
@@ -103,7 +87,7 @@ fn alone_killed_and_back_it_goes_on_serving() {
     kill_both(&mut pair.alpha);
     std::thread::sleep(Duration::from_secs(1));
     pair.alpha.start();
-    pair.wait("alpha to have kept it", |pair| Ok(why(&pair.alpha).contains("no other machine answers for it")));
+    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("no other machine answers for it")));
     pair.settled("alpha");
     assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
@@ -145,7 +129,7 @@ fn nothing_is_missed(extra: &str, expires: bool) {
     assert!(status.out.contains("restarting, back within"), "{status:?}");
     std::thread::sleep(Duration::from_secs(5));
     pair.alpha.start();
-    pair.wait("alpha to have kept it", |pair| Ok(why(&pair.alpha).contains("kept as it ran on")));
+    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("kept as it ran on")));
     pair.wait("its own lifetime again", |pair| {
         Ok(if expires { valid_s(pair) <= Some(1) } else { valid_s(pair).is_none() })
     });
@@ -203,9 +187,9 @@ fn where_nobody_answers_or_something_is_wrong_a_restart_is_refused_and_nothing_h
     assert!(said.code() == Some(1) && said.err.contains("2 s to 60 s"), "{said:?}");
     // Its daemon stands still, and deadtime is not over.
     let pid = pair.beta.daemon().pid();
-    kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::STOP).unwrap();
+    assert!(signal(&[pid], Signal::STOP));
     let said = pair.alpha.systole(&["restart"]);
-    kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::CONT).unwrap();
+    assert!(signal(&[pid], Signal::CONT));
     assert!(said.code() == Some(1) && said.err.contains("did not say within 2 s"), "{said:?}");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);

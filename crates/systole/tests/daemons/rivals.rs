@@ -1,8 +1,7 @@
 //! Other machines on the wire that claim the service address, with real daemons on machines of the lab: named, answered, and
 //! what answers for everybody keeps nobody from taking over. And who announces what after a daemon was killed.
 //! Not here: the bounds of it (hands, native/address/rivals).
-use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, kill, pair, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::net::IpAddr;
 use std::os::fd::AsFd;
@@ -78,18 +77,10 @@ fn mac_of(node: &Node) -> String {
     node.sh("cat /sys/class/net/eth0/address").unwrap().out.trim().to_owned()
 }
 
-fn kill(pid: u32) {
-    kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::KILL).unwrap();
-}
-
 /// Does somebody on that machine listen to everything that is said by ARP?
 fn listens(member: &Member) -> bool {
     let sockets = member.node.sh("cat /proc/net/packet").unwrap().out;
     sockets.lines().any(|line| line.split_whitespace().nth(3) == Some("0806"))
-}
-
-fn rivals(member: &Member) -> Vec<serde_json::Value> {
-    member.status()["rivals"].as_array().cloned().unwrap_or_default()
 }
 
 #[test]
@@ -98,7 +89,7 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     let gamma = third(&pair);
     pair.up();
     let (mac, from) = (mac_of(&gamma), Instant::now());
-    assert!(rivals(&pair.alpha).is_empty());
+    assert!(pair.alpha.status().rivals.is_empty());
     let (_ear, heard) = announcements(&pair);
     // It listens: it has asked for the address.
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
@@ -113,17 +104,17 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
             }
         },
     );
-    pair.wait("alpha to name it", |pair| Ok(!rivals(&pair.alpha).is_empty()));
+    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().rivals.is_empty()));
     drop(claim);
-    let rival = rivals(&pair.alpha).remove(0);
-    assert_eq!((&rival["address"], &rival["by"]), (&"192.168.1.236".into(), &mac.as_str().into()), "{rival}");
+    let rival = pair.alpha.status().rivals.remove(0);
+    assert_eq!((rival.address.as_deref(), &rival.by), (Some("192.168.1.236"), &mac));
     // Two frames of its own, and two of the owner that answers, long before its next announcement is due.
     pair.wait("alpha to answer", |_| Ok(heard.lock().unwrap().iter().filter(|at| **at > said).count() >= 4));
     let page = pair.alpha.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
     assert!(page.out.contains(&format!("{mac} also answers for 192.168.1.236, which is here")), "{}", page.out);
     assert!(pair.alpha.said().contains(&format!("{mac} also answers for 192.168.1.236")), "{}", pair.alpha.said());
-    assert!(rivals(&pair.beta).is_empty());
+    assert!(pair.beta.status().rivals.is_empty());
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }
@@ -140,9 +131,9 @@ fn a_quiet_machine_with_the_address_is_found_by_asking() {
     assert_eq!(gamma.sh("ip addr add 192.168.1.236/24 dev eth0").unwrap().code(), Some(0));
     pair.alpha.start();
     pair.beta.start();
-    pair.wait("alpha to name it", |pair| Ok(!rivals(&pair.alpha).is_empty()));
+    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().rivals.is_empty()));
     assert!(pair.alpha.said().contains("also answers for 192.168.1.236"), "{}", pair.alpha.said());
-    assert_eq!(rivals(&pair.alpha)[0]["by"], mac_of(&gamma).as_str());
+    assert_eq!(pair.alpha.status().rivals[0].by, mac_of(&gamma).as_str());
 }
 
 #[test]
@@ -170,8 +161,10 @@ fn an_ipv6_address_that_failed_the_kernels_search_is_added_anew_and_the_other_on
     });
     let shown = pair.alpha.node.sh("ip -6 -o addr show dev eth0 to fd09::7").unwrap().out;
     assert!(shown.contains("fd09::7") && !shown.contains("dadfailed") && !shown.contains("tentative"), "{shown}");
-    pair.wait("alpha to name it", |pair| Ok(rivals(&pair.alpha).iter().any(|one| one["address"] == "fd09::7")));
-    assert!(rivals(&pair.alpha).iter().all(|one| one["by"] == mac_of(&gamma).as_str()));
+    pair.wait("alpha to name it", |pair| {
+        Ok(pair.alpha.status().rivals.iter().any(|one| one.address.as_deref() == Some("fd09::7")))
+    });
+    assert!(pair.alpha.status().rivals.iter().all(|one| one.by == mac_of(&gamma).as_str()));
     pair.undisturbed("alpha", from);
 }
 
@@ -194,7 +187,7 @@ fn who_answers_for_everybody_is_named_and_keeps_nobody_from_taking_over() {
     pair.beta.start();
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-    pair.wait("alpha to name it", |pair| Ok(rivals(&pair.alpha).iter().any(|one| one["address"].is_null())));
+    pair.wait("alpha to name it", |pair| Ok(pair.alpha.status().rivals.iter().any(|one| one.address.is_none())));
     let page = pair.alpha.systole(&["status"]).out;
     assert!(page.contains(&format!("{mac} answers for addresses that nobody has (proxy ARP")), "{page}");
     assert!(!page.contains("also answers for"), "{page}");

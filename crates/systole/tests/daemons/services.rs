@@ -1,33 +1,13 @@
 //! Services that die, hang, lie or do not stop, on two machines of the lab with real Apache: restarted here, moved, left
 //! and tried again. Not here: the counting in virtual time (core, scenarios/service-*).
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 const NONE: [u32; 0] = [];
 
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids {
-        // A child may have gone with its parent.
-        let _ = kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), signal);
-    }
-}
-
-/// What `status` says of the group.
-fn why(member: &Member) -> String {
-    member.status()["groups"][0]["why"].as_str().unwrap_or_default().to_owned()
-}
-
 fn said(member: &Member, what: &str) -> usize {
     member.said().matches(what).count()
-}
-
-/// Apache's settings on that machine become senseless, or good again.
-fn spoil(member: &Member, spoilt: bool) {
-    let file = member.node.disk("/etc/apache2/ports.conf");
-    let text = std::fs::read_to_string(&file).unwrap();
-    let good = text.replace("\nNonsense on\n", "");
-    std::fs::write(&file, if spoilt { format!("{good}\nNonsense on\n") } else { good }).unwrap();
 }
 
 /// Kills Apache as soon as it runs there, until it does not come back.
@@ -38,8 +18,8 @@ fn kills_it_until_it_leaves(pair: &Pair, member: &Member, restarts: usize) {
         pair.page(member.node.name(), from);
         let wanted = format!("restart {count} of {restarts}");
         // One that is killed while it starts has failed to start, which is another thing.
-        let runs = || member.status()["groups"][0]["here"] == "running";
-        pair.wait(&wanted, |_| Ok(why(member).contains(&wanted) && runs()));
+        let runs = || member.status().group().here == "running";
+        pair.wait(&wanted, |_| Ok(member.why().contains(&wanted) && runs()));
     }
     signal(&member.apache(), Signal::KILL);
 }
@@ -59,13 +39,13 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     assert!(after.iter().all(|pid| !before.contains(pid)), "{before:?} {after:?}");
     pair.undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE);
-    assert!(why(&pair.alpha).contains("has ended; restart 1 of 3 within 10 min"), "{}", why(&pair.alpha));
+    assert!(pair.alpha.why().contains("has ended; restart 1 of 3 within 10 min"), "{}", pair.alpha.why());
     assert_eq!(said(&pair.alpha, "failed here; what failed is started again"), 1, "{}", pair.logs());
 
     // The main process alone: its children would serve on, and hold the port.
     let (from, main) = (Instant::now(), after[0]);
     signal(&[main], Signal::KILL);
-    pair.wait("a second restart", |pair| Ok(why(&pair.alpha).contains("restart 2 of 3")));
+    pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
     pair.settled("alpha");
     assert!(!pair.alpha.apache().contains(&main));
     pair.undisturbed("alpha", from);
@@ -87,9 +67,9 @@ fn an_apache_that_hangs_is_restarted() {
     println!("hung Apache, page back after {:?}", stopped.elapsed());
     pair.undisturbed("alpha", from);
     assert!(
-        why(&pair.alpha).contains("no answer from http://192.168.1.236:80/ within 10 s, and nothing of it has run"),
+        pair.alpha.why().contains("no answer from http://192.168.1.236:80/ within 10 s, and nothing of it has run"),
         "{}",
-        why(&pair.alpha)
+        pair.alpha.why()
     );
 }
 
@@ -97,7 +77,7 @@ fn an_apache_that_hangs_is_restarted() {
 fn what_cannot_be_started_again_goes_to_the_peer() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
-    spoil(&pair.alpha, true);
+    pair.alpha.spoil(true);
     let from = Instant::now();
     signal(&pair.alpha.apache(), Signal::KILL);
     pair.page("beta", from);
@@ -140,11 +120,11 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
     pair.up();
     let from = Instant::now();
     for member in [&pair.alpha, &pair.beta] {
-        spoil(member, true);
+        member.spoil(true);
     }
     signal(&pair.alpha.apache(), Signal::KILL);
     pair.wait("nobody to serve it", |pair| {
-        Ok(why(&pair.alpha).contains("tried here again in") && why(&pair.beta).contains("tried here again in"))
+        Ok(pair.alpha.why().contains("tried here again in") && pair.beta.why().contains("tried here again in"))
     });
     // Each attempt has the address for a moment.
     pair.wait("nobody to have the address", |pair| Ok(pair.holders.now()?.is_empty()));
@@ -153,7 +133,7 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
         Ok(said(&pair.alpha, "may run here again") + said(&pair.beta, "may run here again") > 0)
     });
     for member in [&pair.alpha, &pair.beta] {
-        spoil(member, false);
+        member.spoil(false);
     }
     pair.wait("a holder", |pair| Ok(pair.holders.now()?.len() == 1));
     let who = pair.holders.now().unwrap().remove(0);
@@ -202,9 +182,7 @@ fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_k
 
 /// A script of both machines in resource.d.
 fn script(pair: &Pair, name: &str, text: &str) {
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, &format!("resource.d/{name}"), &format!("#!/bin/sh\n{text}\n"), 0o755);
-    }
+    pair.write(&format!("resource.d/{name}"), &format!("#!/bin/sh\n{text}\n"), 0o755);
 }
 
 fn lines(member: &Member, file: &str) -> usize {
@@ -263,7 +241,7 @@ fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
     );
     pair.up();
     signal(&pair.alpha.apache(), Signal::KILL);
-    let state = |member: &Member| member.status()["groups"][0]["here"].as_str().unwrap_or_default().to_owned();
+    let state = |member: &Member| member.status().group().here;
     pair.wait("alpha to be blocked", |pair| Ok(state(&pair.alpha) == "blocked"));
     let status = pair.alpha.systole(&["status"]);
     assert_eq!(status.code(), Some(2));
@@ -293,16 +271,14 @@ fn a_script_that_lies_is_found_out_by_a_check() {
         "case $1 in\nstart) touch /run/liar; echo x >>/var/liar ;;\nstop) rm -f /run/liar /run/liar.lies ;;\n\
                            status) [ -e /run/liar ] || [ -e /run/liar.lies ] && echo running || echo stopped ;;\nesac",
     );
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "is-well", "#!/bin/sh\n[ -e /run/liar ] || { echo it is gone; exit 1; }\n", 0o755);
-    }
+    pair.write("is-well", "#!/bin/sh\n[ -e /run/liar ] || { echo it is gone; exit 1; }\n", 0o755);
     pair.up();
     let (from, apache) = (Instant::now(), pair.alpha.apache());
     assert_eq!(lines(&pair.alpha, "/var/liar"), 1);
     // It is dead, and its script goes on to say that it runs.
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();
     pair.wait("another start", |pair| Ok(lines(&pair.alpha, "/var/liar") == 2));
-    pair.wait("its reason", |pair| Ok(why(&pair.alpha).contains("it is gone")));
+    pair.wait("its reason", |pair| Ok(pair.alpha.why().contains("it is gone")));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache().first(), apache.first(), "what it stands on was not touched\n{}", pair.logs());
@@ -327,7 +303,7 @@ fn a_slow_script_is_asked_one_question_at_a_time_and_is_not_failed() {
     pair.undisturbed("alpha", from);
     // And its end is seen.
     pair.alpha.node.sh("rm /run/slow").unwrap();
-    pair.wait("a restart", |pair| Ok(why(&pair.alpha).contains("does not run; restart 1 of 3")));
+    pair.wait("a restart", |pair| Ok(pair.alpha.why().contains("does not run; restart 1 of 3")));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }

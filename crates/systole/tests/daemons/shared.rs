@@ -1,7 +1,7 @@
 //! Two addresses, at home on different machines, with one web server behind both: what one group lets go is not taken from the
 //! other. Not here: the order of starts and stops (hands, executor/tests/common.rs).
-use crate::pair::{ADDRESS, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{ADDRESS, Member, Pair, kill, pair, signal};
+use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use systole_lab::Prober;
@@ -26,8 +26,7 @@ fn serves(pair: &Pair, other: &Prober, who: &str) {
 }
 
 fn states(member: &Member) -> Vec<String> {
-    let groups = member.status()["groups"].as_array().cloned().unwrap_or_default();
-    groups.iter().map(|group| group["here"].as_str().unwrap_or_default().to_owned()).collect()
+    member.status().groups.into_iter().map(|group| group.here).collect()
 }
 
 #[test]
@@ -58,10 +57,7 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
     pair.settled("beta");
     let before = pair.beta.apache();
-    for pid in &before {
-        // A child may have gone with its parent.
-        let _ = kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), Signal::KILL);
-    }
+    signal(&before, Signal::KILL);
     pair.wait("both to run again", |pair| {
         let again = pair.beta.said().matches("restart 1 of 3").count() >= 2;
         Ok(again && states(&pair.beta) == ["running", "running"])
@@ -74,14 +70,12 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     serves(&pair, &other, "beta");
     // A killed hands has to find out anew whose it is.
     let hands = pair.beta.hands();
-    kill_process(Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap(), Signal::KILL).unwrap();
+    kill(hands[0]);
     pair.wait("another hands", |pair| {
         let now = pair.beta.hands();
         Ok(!now.is_empty() && now != hands && states(&pair.beta) == ["running", "running"])
     });
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "haresources", LINES[1], 0o644);
-    }
+    pair.write("haresources", LINES[1], 0o644);
     // Without a unit the next daemon is for the user to start.
     pair.wait("alpha to read them", |pair| Ok(pair.alpha.systole(&["reload"]).code() == Some(0)));
     pair.alpha.start();

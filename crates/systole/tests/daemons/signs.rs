@@ -1,7 +1,7 @@
 //! What a machine says by itself when its daemon is gone: on networks that are all unicast its kernel refuses our beats.
 //! Not here: the same in virtual time (crates/core, signs; the simulator).
-use crate::pair::{HARESOURCES, pair_over, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, kill, pair_over, signal, write};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 #[test]
@@ -18,13 +18,13 @@ fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
     // First heart alone, then hands too, then the address: what a reset leaves is a machine without any of them.
     let from = Instant::now();
     for pid in pair.alpha.hands() {
-        kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::STOP).unwrap();
+        assert!(signal(&[pid], Signal::STOP));
     }
     pair.alpha.daemon().signal(Signal::KILL).unwrap();
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(pair.beta.sees("alpha"), "active", "hands is there and may still release\n{}", pair.logs());
     for pid in pair.alpha.hands() {
-        kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), Signal::KILL).unwrap();
+        kill(pid);
     }
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!(pair.beta.sees("alpha"), "active", "its address answers\n{}", pair.logs());

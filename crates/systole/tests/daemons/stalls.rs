@@ -122,9 +122,7 @@ fn fast() -> Pair {
     let pair = pair("on", HARESOURCES);
     let text =
         format!("#@ profile fast\ninitdead 8\nudpport 694\nbaud 460800\n{MEDIA}auto_failback on\nnode alpha beta\n");
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "ha.cf", &text, 0o644);
-    }
+    pair.write("ha.cf", &text, 0o644);
     pair
 }
 
@@ -155,9 +153,7 @@ fn a_power_cut_is_answered_before_deadtime_when_a_week_was_quiet() {
     pair.up();
     pair.wait("an early verdict in force on beta", |pair| {
         std::thread::sleep(Duration::from_secs(1));
-        let status = pair.beta.status();
-        let silence = status["nodes"].as_array().and_then(|nodes| nodes.iter().find(|n| n["name"] == "alpha").cloned());
-        Ok(silence.is_some_and(|node| node["silence"]["verdict"] == "early"))
+        Ok(pair.beta.status().node("alpha").silence.is_some_and(|silence| silence.verdict == "early"))
     });
     let from = pair.alpha.power_cut();
     pair.page("beta", from);

@@ -9,7 +9,7 @@ use systole_lab::Client;
 fn with_router() -> (Pair, Client) {
     let mut pair = pair("off", HARESOURCES);
     let router = pair.lab.client("192.168.1.254/24").unwrap();
-    for member in [&mut pair.alpha, &mut pair.beta] {
+    for member in pair.both_mut() {
         member.node.routed_by("192.168.1.254").unwrap();
     }
     pair.up();

@@ -1,7 +1,7 @@
 //! What somebody is told who is woken at night: by how it stands, once, and by one of the two machines.
 //! Not here: the history and the drill (night.rs), ways that do not take a notice (hands/notices/tests.rs).
-use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair_over, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair_over, signal};
+use rustix::process::Signal;
 use std::time::Duration;
 
 /// Each notice ends with a line that no notice has.
@@ -22,9 +22,7 @@ fn titles(pair: &Pair) -> Vec<String> {
 fn shop(media: &str, failback: &str) -> Pair {
     let mut pair = pair_over(media, failback, &format!("{HARESOURCES}#@ name=shop\n"));
     pair.up();
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "rc.d/notice", SCRIPT, 0o755);
-    }
+    pair.write("rc.d/notice", SCRIPT, 0o755);
     pair
 }
 
@@ -48,13 +46,6 @@ fn told(pair: &Pair, title: &str) -> String {
     let notice = found(pair).unwrap();
     println!("{notice}");
     notice
-}
-
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids {
-        // A child may have ended with its parent.
-        let _ = kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), signal);
-    }
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 mod files;
 
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, Member, pair, write};
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
@@ -27,12 +27,6 @@ fn install(member: &Member, program: &str) {
 fn released() -> Vec<String> {
     let named = std::env::var(RELEASED).unwrap_or_else(|_| panic!("{RELEASED} names no program: run make upgrade"));
     named.split(':').map(str::to_owned).collect()
-}
-
-fn see_each_other(pair: &Pair) {
-    pair.wait("both to know each other active", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
-    });
 }
 
 fn state(member: &Member, file: &str) -> Vec<u8> {
@@ -77,14 +71,14 @@ fn change_over(released: &str) {
     let from = Instant::now();
     pair.beta.stop();
     upgrade(&mut pair.beta, TODAY);
-    see_each_other(&pair);
+    pair.both_active();
     // The owner ends by plan, and leaves all that runs there to the next version.
     let said = pair.alpha.systole(&["restart", "--within", "4"]);
     assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
     let ended = pair.alpha.daemon().wait(Duration::from_secs(5)).unwrap();
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}\n{}", pair.logs());
     upgrade(&mut pair.alpha, TODAY);
-    see_each_other(&pair);
+    pair.both_active();
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
@@ -103,7 +97,7 @@ fn live_together(alpha: &str, beta: &str) {
     pair.alpha.node.power_on().unwrap();
     install(&pair.alpha, alpha);
     pair.alpha.start();
-    see_each_other(&pair);
+    pair.both_active();
     pair.settled("alpha");
     let said = pair.alpha.systole(&["standby"]);
     assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());

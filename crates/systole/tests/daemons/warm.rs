@@ -1,36 +1,14 @@
 //! `warm=yes` on two machines of the lab with real Apache: it runs on both, only the address moves, and who lacks it does
 //! not take. Not here: counting in virtual time (core, scenarios/warm-*).
-use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{ADDRESS, HARESOURCES, Pair, pair, signal};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
-
-fn signal(pids: &[u32], signal: Signal) {
-    for pid in pids {
-        // A child may have gone with its parent.
-        let _ = kill_process(Pid::from_raw(i32::try_from(*pid).unwrap()).unwrap(), signal);
-    }
-}
-
-fn group(member: &Member) -> serde_json::Value {
-    member.status()["groups"][0].clone()
-}
-
-fn ready(member: &Member) -> bool {
-    group(member)["warm"]["here"] == "warm" && group(member)["fitness"] == "fit"
-}
 
 fn warm_pair(more: &str) -> Pair {
     let mut pair = pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
     pair.up();
-    pair.wait("both to be ready", |pair| Ok(ready(&pair.alpha) && ready(&pair.beta)));
+    pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
     pair
-}
-
-fn spoil(member: &Member, spoilt: bool) {
-    let file = member.node.disk("/etc/apache2/ports.conf");
-    let text = std::fs::read_to_string(&file).unwrap();
-    let good = text.replace("\nNonsense on\n", "");
-    std::fs::write(&file, if spoilt { format!("{good}\nNonsense on\n") } else { good }).unwrap();
 }
 
 #[test]
@@ -60,7 +38,7 @@ fn only_the_address_moves() {
     assert!(pair.alpha.apache().is_empty(), "it leaves no service behind\n{}", pair.logs());
     pair.alpha.start();
     pair.settled("alpha");
-    pair.wait("beta to be ready", |pair| Ok(ready(&pair.beta)));
+    pair.wait("beta to be ready", |pair| Ok(pair.beta.ready()));
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
     pair.settled("beta");
@@ -79,12 +57,14 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
         let wanted = format!("restart {count} of 2");
         pair.wait(&wanted, |pair| Ok(pair.beta.said().contains(&wanted)));
         pair.wait("beta to be ready again", |pair| {
-            Ok(ready(&pair.beta) && pair.beta.apache().iter().all(|pid| !before.contains(pid)))
+            Ok(pair.beta.ready() && pair.beta.apache().iter().all(|pid| !before.contains(pid)))
         });
     }
     signal(&pair.beta.apache(), Signal::KILL);
-    pair.wait("beta to be unfit", |pair| Ok(group(&pair.beta)["fitness"] == "failed"));
-    pair.wait("alpha to know it", |pair| Ok(group(&pair.alpha)["warm"]["others"][0][1] == false));
+    pair.wait("beta to be unfit", |pair| Ok(pair.beta.status().group().fitness == "failed"));
+    pair.wait("alpha to know it", |pair| {
+        Ok(pair.alpha.status().group().warm.is_some_and(|warm| matches!(warm.others[..], [(_, false)])))
+    });
     let refused = pair.alpha.systole(&["standby"]);
     assert_eq!(refused.code(), Some(1), "{}{}", refused.out, refused.err);
     pair.wait("beta to say why", |pair| {
@@ -93,7 +73,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     });
     pair.undisturbed("alpha", from);
     // Where nobody serves it is tried with its address, and lets go of that again.
-    spoil(&pair.beta, true);
+    pair.beta.spoil(true);
     let cleaned = pair.beta.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     pair.wait("another failure", |pair| Ok(pair.beta.said().contains("could not be made ready here")));
@@ -102,7 +82,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     pair.wait("beta to let go of the address again", |pair| {
         Ok(pair.beta.said().contains("could not be started here") && pair.holders.now()?.is_empty())
     });
-    spoil(&pair.beta, false);
+    pair.beta.spoil(false);
     pair.settled("beta");
     pair.never_two(from);
 }
@@ -114,9 +94,7 @@ fn who_cannot_stop_all_of_a_group_leaves_without_its_warm_service_all_the_same()
     let stubborn = "#!/bin/sh\ncase $1 in\nstart) touch /run/stubborn ;;\n\
                     stop) [ -e /var/stuck ] || rm -f /run/stubborn ;;\n\
                     status) [ -e /run/stubborn ] && echo running || echo stopped ;;\nesac\n";
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "resource.d/stubborn", stubborn, 0o755);
-    }
+    pair.write("resource.d/stubborn", stubborn, 0o755);
     pair.up();
     pair.alpha.node.sh("touch /var/stuck").unwrap();
     pair.alpha.stop();
@@ -134,7 +112,7 @@ fn a_hung_service_on_the_standby_is_seen_there() {
     signal(&before, Signal::STOP);
     pair.wait("a new Apache on beta", |pair| {
         let now = pair.beta.apache();
-        Ok(!now.is_empty() && now.iter().all(|pid| !before.contains(pid)) && ready(&pair.beta))
+        Ok(!now.is_empty() && now.iter().all(|pid| !before.contains(pid)) && pair.beta.ready())
     });
     assert!(pair.beta.said().contains("no answer from http://127.0.0.1:80/ within 1s, twice"), "{}", pair.logs());
     pair.undisturbed("alpha", from);

@@ -1,7 +1,6 @@
 //! `systole why` after a power cut, a planned move and the death of hands, on two machines of the lab with real Apache.
 //! Not here: its words (ctl/why), how long anything may take (benches).
-use crate::pair::{DEADTIME, HARESOURCES, Member, pair, write};
-use rustix::process::{Pid, Signal, kill_process};
+use crate::pair::{DEADTIME, HARESOURCES, Member, kill, pair};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -66,7 +65,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
 
     // Whoever runs the resources may die; the story stays.
     let hands = pair.beta.hands();
-    kill_process(Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap(), Signal::KILL).unwrap();
+    kill(hands[0]);
     pair.wait("new hands", |pair| Ok(pair.beta.hands().first().is_some_and(|new| *new != hands[0])));
     pair.wait("the same story", |pair| Ok(decision(&pair.beta, KEY, "taken") == taken));
 }
@@ -100,9 +99,7 @@ fn groups_are_taken_side_by_side_and_their_addresses_in_one_write() {
         start) touch /run/begun.$1; until [ -e /run/begun.one -a -e /run/begun.two ]; do sleep 0.01; done; touch /run/$1 ;;\n\
         stop) rm -f /run/$1 /run/begun.$1 ;;\n\
         status) [ -e /run/$1 ] && echo running || echo stopped ;;\nesac\n";
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "resource.d/both", script, 0o755);
-    }
+    pair.write("resource.d/both", script, 0o755);
     pair.up();
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);

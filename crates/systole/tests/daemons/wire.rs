@@ -1,6 +1,6 @@
 //! Beats that are filtered while everything else passes, on two machines of the lab: the wire is asked, and nobody takes
 //! what still answers. Not here: the same in virtual time (scenarios/filtered-*).
-use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair, signal};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -23,10 +23,6 @@ fn mend(pair: &Pair) {
     }
 }
 
-fn why(member: &Member) -> String {
-    member.status()["groups"][0]["why"].as_str().unwrap_or_default().to_owned()
-}
-
 /// All beats are filtered for so long: no second master, and `status` says why.
 fn filtered_for(span: Duration) {
     filtered_on(pair("on", HARESOURCES), span);
@@ -39,8 +35,8 @@ fn filtered_on(mut pair: Pair, span: Duration) {
     pair.wait("both to miss each other", |pair| {
         Ok(pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead")
     });
-    pair.wait("beta to say why it waits", |pair| Ok(why(&pair.beta).contains("peer daemon silent, service alive")));
-    assert!(why(&pair.beta).contains("192.168.1.236"), "{}", why(&pair.beta));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("peer daemon silent, service alive")));
+    assert!(pair.beta.why().contains("192.168.1.236"), "{}", pair.beta.why());
     let troubles = pair.beta.shown()["troubles"].to_string();
     assert!(troubles.contains("another machine answers for 192.168.1.236"), "{troubles}");
     assert!(!troubles.contains("nowhere"), "{troubles}");
@@ -115,7 +111,7 @@ fn what_falls_silent_while_beats_are_filtered_is_taken_at_once() {
     let mut pair = pair("off", HARESOURCES);
     pair.up();
     filter(&pair);
-    pair.wait("beta to say why it waits", |pair| Ok(why(&pair.beta).contains("service alive")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
     let from = pair.alpha.power_cut();
     pair.page("beta", from);
     pair.settled("beta");
@@ -128,14 +124,10 @@ fn killed_daemons_lose_their_address_behind_a_filter_too() {
     pair.up();
     let from = Instant::now();
     filter(&pair);
-    pair.wait("beta to say why it waits", |pair| Ok(why(&pair.beta).contains("service alive")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
     let hands = pair.alpha.hands();
     pair.alpha.daemon().signal(rustix::process::Signal::KILL).unwrap();
-    for pid in hands {
-        let pid = rustix::process::Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
-        // It may be on its way out after its heart.
-        let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-    }
+    signal(&hands, rustix::process::Signal::KILL);
     pair.page("beta", from);
     pair.settled("beta");
     pair.never_two(from);
@@ -144,10 +136,7 @@ fn killed_daemons_lose_their_address_behind_a_filter_too() {
 #[test]
 fn probe_off_takes_what_still_answers() {
     let mut pair = pair("off", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        let text = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
-        write(&member.node, "ha.cf", &format!("{text}#@ probe off\n"), 0o644);
-    }
+    pair.edit(|text| format!("{text}#@ probe off\n"));
     pair.up();
     filter(&pair);
     pair.wait("two holders, as the files ask for", |pair| Ok(pair.holders.now()?.len() == 2));

@@ -1,10 +1,10 @@
 //! Debian's Heartbeat on one machine of the comparison.
 //! Not here: its installation and its tools; that is original.rs.
 
-use super::{Product, last_lines, other, systole};
+use super::{Product, other, systole};
 use crate::comparison::setup::Setup;
 use anyhow::Result;
-use systole_lab::{Node, Original};
+use systole_lab::{Node, Original, last_lines};
 
 /// Heartbeat 3.0.6 by its init script.
 #[derive(Debug)]
@@ -39,6 +39,6 @@ impl Product for Heartbeat {
     fn lost_power(&mut self) {}
 
     fn words(&self, node: &Node) -> String {
-        last_lines(&Original::on(node).log())
+        last_lines(&Original::on(node).log(), 25)
     }
 }

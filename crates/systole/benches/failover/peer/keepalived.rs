@@ -1,13 +1,13 @@
 //! Debian's keepalived on one machine of the comparison: VRRP, one instance, a script that looks at Apache.
 //! Not here: Apache, which runs on both machines by itself.
 
-use super::{Product, alive, tail, write};
-use crate::comparison::setup::{ADDRESS, NAMES, Profile, Setup};
+use super::{Product, alive, tail};
+use crate::comparison::setup::{Profile, Setup};
 use anyhow::Result;
 use rustix::process::Signal;
 use std::fmt::Write as _;
 use std::time::Duration;
-use systole_lab::{Node, Process};
+use systole_lab::{ADDRESS, NAMES, Node, Process};
 
 /// keepalived in the foreground.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub struct Keepalived {
 
 impl Product for Keepalived {
     fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
-        write(node, "/etc/keepalived/keepalived.conf", &configuration(node.name(), setup), 0o644)
+        node.write("/etc/keepalived/keepalived.conf", &configuration(node.name(), setup), 0o644)
     }
 
     fn start(&mut self, node: &Node) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Debian's Pacemaker with Corosync on one machine of the comparison: two nodes, no fencing, one group.
 //! Not here: a device that fences; the lab has none, and the other products have none either.
 
-use super::{Product, alive, tail, write};
-use crate::comparison::setup::{CARDS, NAMES, Profile, Setup};
+use super::{Product, alive, tail};
+use crate::comparison::setup::{Profile, Setup};
 use anyhow::{Context, Result};
 use std::fmt::Write as _;
 use std::process::Command;
-use systole_lab::{Node, Process, unpack};
+use systole_lab::{CARDS, NAMES, Node, Process, unpack};
 
 const PACKAGES: &[&str] = &["corosync", "pacemaker", "pacemaker-common"];
 const OWNED: &[&str] = &[
@@ -40,7 +40,7 @@ impl Product for Pacemaker {
             .arg(node.disk("/var/log/pacemaker"));
         let done = own.output().context("cannot start chown")?;
         anyhow::ensure!(done.status.success(), "chown hacluster: {}", String::from_utf8_lossy(&done.stderr).trim());
-        write(node, "/etc/corosync/corosync.conf", &corosync(setup), 0o644)?;
+        node.write("/etc/corosync/corosync.conf", &corosync(setup), 0o644)?;
         self.resources = (node.name() == NAMES[0]).then(|| resources(setup));
         Ok(())
     }
@@ -67,7 +67,7 @@ impl Product for Pacemaker {
             for (scope, part) in ["crm_config", "resources", "constraints"].into_iter().zip(text.lines()) {
                 // A thousand addresses are more than a command line takes.
                 let file = format!("/etc/pacemaker/{scope}.xml");
-                write(node, &file, part, 0o644)?;
+                node.write(&file, part, 0o644)?;
                 let words = ["cibadmin", "--replace", "--scope", scope, "--xml-file", &file];
                 node.run(&words)?.ok("cibadmin --replace")?;
             }

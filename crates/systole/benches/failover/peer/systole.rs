@@ -1,12 +1,12 @@
 //! Ours, on one machine of the comparison; and the files in Heartbeat's form, which both read.
 //! Not here: anything that only ours is measured for.
 
-use super::{Product, alive, other, tail, write};
-use crate::comparison::setup::{ADDRESS, CLIENT, NAMES, Peer, Profile, Setup};
+use super::{Product, alive, other, tail};
+use crate::comparison::setup::{Peer, Profile, Setup};
 use anyhow::Result;
 use std::fmt::Write as _;
 use std::time::SystemTime;
-use systole_lab::{Node, Process};
+use systole_lab::{ADDRESS, CLIENT, NAMES, Node, Process, Status};
 
 /// Systole with its daemon.
 #[derive(Debug, Default)]
@@ -34,28 +34,8 @@ impl Product for Systole {
 
     fn ready(&mut self, node: &Node) -> Result<bool> {
         alive(&mut self.daemon, "systoled")?;
-        // Without the files, as the first status after a start simulates every fault on them, half a minute long at `fast`.
-        let out = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?.out;
-        let status: serde_json::Value = serde_json::from_str(&out).unwrap_or_default();
-        let list = |value: &serde_json::Value, name: &str| {
-            value.get(name).and_then(|list| list.as_array()).cloned().unwrap_or_default()
-        };
-        let is = |value: &serde_json::Value, name: &str, word: &str| {
-            value.get(name).and_then(|found| found.as_str()) == Some(word)
-        };
-        let up = |link: &serde_json::Value| link.get("up").and_then(serde_json::Value::as_bool) == Some(true);
-        let (nodes, groups) = (list(&status, "nodes"), list(&status, "groups"));
-        let peer_heard = nodes.iter().any(|seen| {
-            let links = list(seen, "links");
-            is(seen, "name", other(node)) && links.len() >= self.links && links.iter().all(up)
-        });
-        let warm = |group: &serde_json::Value| {
-            let warm = group.get("warm").filter(|warm| !warm.is_null());
-            warm.is_none_or(|warm| is(warm, "here", "warm"))
-        };
-        let settled =
-            groups.iter().all(|group| (is(group, "here", "running") || is(group, "here", "idle")) && warm(group));
-        Ok(peer_heard && settled && !groups.is_empty() && nodes.iter().all(|seen| is(seen, "state", "active")))
+        let status = Status::of(node)?;
+        Ok(status.is_settled() && status.node(other(node)).links.len() >= self.links)
     }
 
     fn leave(&mut self, node: &Node) -> Result<()> {
@@ -80,7 +60,7 @@ fn quiet_week(node: &Node, profile: Profile) -> Result<()> {
     let day = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 86_400;
     let longest_ms = if profile == Profile::Tutorial { 2_030 } else { 230 };
     let line = |day| sealed(&format!("{} {day} {longest_ms} 86400", other(node)));
-    write(node, "/var/lib/heartbeat/silences", &(day - 6..=day).map(line).collect::<String>(), 0o600)
+    node.write("/var/lib/heartbeat/silences", &(day - 6..=day).map(line).collect::<String>(), 0o600)
 }
 
 /// As in the state directory: the CRC of a line behind it.
@@ -108,7 +88,7 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
         "{}{log}udpport 694\nbcast eth0\n{serial}{ping}auto_failback {failback}\nnode {names}\n",
         times(setup.peer, setup.profile)
     );
-    write(node, "/etc/ha.d/ha.cf", &text, 0o644)?;
+    node.write("/etc/ha.d/ha.cf", &text, 0o644)?;
     let mut words = format!("{} IPaddr2::{ADDRESS}/24/eth0:0", NAMES[0]);
     for (number, address) in setup.crowd().into_iter().enumerate() {
         // Neither reads a line of any length.
@@ -121,8 +101,8 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
     if setup.peer == Peer::SystoleWarm {
         words.push_str("#@ warm=yes\n");
     }
-    write(node, "/etc/ha.d/haresources", &words, 0o644)?;
-    write(node, "/etc/ha.d/authkeys", "auth 1\n1 sha1 a-secret-of-the-comparison\n", 0o600)
+    node.write("/etc/ha.d/haresources", &words, 0o644)?;
+    node.write("/etc/ha.d/authkeys", "auth 1\n1 sha1 a-secret-of-the-comparison\n", 0o600)
 }
 
 /// Ours has words for them, and a minute of its own for a machine that starts alone. At `fast` Heartbeat has the least deadtime

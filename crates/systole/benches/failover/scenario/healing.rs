@@ -4,10 +4,11 @@
 
 use super::{Form, Values, count};
 use crate::comparison::peer;
-use crate::comparison::room::{Owner, Room};
+use crate::comparison::room::Room;
 use anyhow::Result;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use systole_lab::Side;
 
 /// So long a link is away: longer than any deadtime here with the takeover after it.
 const AWAY: Duration = Duration::from_secs(15);
@@ -15,39 +16,39 @@ const AWAY: Duration = Duration::from_secs(15);
 const BACK: Duration = Duration::from_secs(20);
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub fn cable(room: &mut Room, owner: Owner, _form: Form) -> Result<Values> {
-    let at = room.member(owner)?.node.unplug()?;
-    room.watch(AWAY)?;
+pub fn cable(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+    let at = room.pair.at_mut(owner).node.unplug()?;
+    room.pair.idle(AWAY)?;
     let mut values = Values::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
-    room.member(owner)?.node.plug()?;
+    room.pair.at_mut(owner).node.plug()?;
     healed(room, back, values)
 }
 
-pub fn silent(room: &mut Room, owner: Owner, _form: Form) -> Result<Values> {
-    let at = room.member(owner)?.node.silence(true)?;
-    room.watch(AWAY)?;
+pub fn silent(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+    let at = room.pair.at_mut(owner).node.silence(true)?;
+    room.pair.idle(AWAY)?;
     let mut values = Values::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
-    room.member(owner)?.node.silence(false)?;
+    room.pair.at_mut(owner).node.silence(false)?;
     healed(room, back, values)
 }
 
-pub fn stopped_5(room: &mut Room, owner: Owner, _form: Form) -> Result<Values> {
+pub fn stopped_5(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     stopped(room, owner, Duration::from_secs(5))
 }
 
-pub fn stopped_15(room: &mut Room, owner: Owner, _form: Form) -> Result<Values> {
+pub fn stopped_15(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     stopped(room, owner, Duration::from_secs(15))
 }
 
-fn stopped(room: &mut Room, owner: Owner, span: Duration) -> Result<Values> {
+fn stopped(room: &mut Room, owner: Side, span: Duration) -> Result<Values> {
     let pids = room.pids(owner)?;
     let at = Instant::now();
     peer::signal(&pids, Signal::STOP)?;
-    room.watch(span)?;
+    room.pair.idle(span)?;
     let mut values = Values::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
@@ -62,9 +63,9 @@ fn stopped(room: &mut Room, owner: Owner, span: Duration) -> Result<Values> {
 
 /// Watches what the healing itself breaks.
 fn healed(room: &Room, back: Instant, mut values: Values) -> Result<Values> {
-    room.watch(BACK)?;
+    room.pair.idle(BACK)?;
     room.steady(back, None, PATIENCE)?;
-    let two = |limit| room.stop().until(limit, || Ok((room.holders.now()?.len() <= 1).then_some(())));
+    let two = |limit| room.pair.stop().until(limit, || Ok((room.pair.holders.now()?.len() <= 1).then_some(())));
     two(PATIENCE)?;
     count(room, "back_", back, Instant::now(), &mut values)?;
     Ok(values)

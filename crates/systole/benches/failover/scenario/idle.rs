@@ -2,15 +2,16 @@
 //! Not here: Apache, the client and the lab, which cost more.
 
 use super::{Form, Values};
-use crate::comparison::room::{Owner, Room};
+use crate::comparison::room::Room;
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
+use systole_lab::Side;
 
 /// What /proc counts the time of ended processes in: a hundredth of a second wherever Debian runs.
 const TICK_NS: u64 = 10_000_000;
 
 /// Owner and standby, for as long as the form wants.
-pub fn idle(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     let span = Duration::from_secs(if form == Form::Whole { 30 } else { 10 });
     let machines = [("", owner), ("standby_", owner.other())];
     room.rest();
@@ -19,7 +20,7 @@ pub fn idle(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
         before.push((busy(&room.pids(who)?), sent(room, who)?));
     }
     let at = Instant::now();
-    room.watch(span)?;
+    room.pair.idle(span)?;
     let mut values = Values::new();
     for ((prefix, who), (before, [packets, bytes])) in machines.into_iter().zip(before) {
         let pids = room.pids(who)?;
@@ -33,15 +34,15 @@ pub fn idle(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
         values.insert(format!("{prefix}processes"), pids.len() as f64);
     }
     // Then it was not idle, and the figures are of something else.
-    values.insert("moves".into(), room.holders.gained(at, Instant::now())? as f64);
+    values.insert("moves".into(), room.pair.holders.gained(at, Instant::now())? as f64);
     Ok(values)
 }
 
 /// Frames and bytes that the machine has sent on Ethernet.
-fn sent(room: &mut Room, who: Owner) -> Result<[u64; 2]> {
+fn sent(room: &mut Room, who: Side) -> Result<[u64; 2]> {
     let directory = "/sys/class/net/eth0/statistics";
     let (packets, bytes) = (format!("{directory}/tx_packets"), format!("{directory}/tx_bytes"));
-    let out = room.member(who)?.node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
+    let out = room.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
     let mut numbers = out.lines().map(|line| line.trim().parse().context("the kernel counts in numbers"));
     let mut next = || numbers.next().context("the kernel counts both")?;
     Ok([next()?, next()?])

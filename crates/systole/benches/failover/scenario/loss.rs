@@ -2,10 +2,11 @@
 //! Not here: a network that is gone; that is healing.rs.
 
 use super::{Form, Values, count};
-use crate::comparison::room::{Owner, Room};
+use crate::comparison::room::Room;
 use crate::comparison::setup::Profile;
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
+use systole_lab::Side;
 
 /// Bytes of one beat on the serial line, about: the noise is set so that it hits as many beats as the switch loses.
 const BEAT: f64 = 250.0;
@@ -19,32 +20,32 @@ fn span(room: &Room, form: Form) -> Duration {
     })
 }
 
-pub fn ethernet_20(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn ethernet_20(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 20, false)
 }
 
-pub fn ethernet_30(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn ethernet_30(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 30, false)
 }
 
-pub fn ethernet_50(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn ethernet_50(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 50, false)
 }
 
-pub fn all_20(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn all_20(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 20, true)
 }
 
-pub fn all_30(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn all_30(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 30, true)
 }
 
-pub fn all_50(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn all_50(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 50, true)
 }
 
 /// The switch loses, at random, frames from machine to machine; the client's way stays clean.
-fn lossy(room: &mut Room, owner: Owner, form: Form, percent: u8, serial: bool) -> Result<Values> {
+fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) -> Result<Values> {
     let (here, there) = ports(room, owner)?;
     let rule = |from: &str, to: &str| {
         format!("iifname {from} oifname {to} meta protocol != arp numgen random mod 100 < {percent} drop\n")
@@ -53,13 +54,13 @@ fn lossy(room: &mut Room, owner: Owner, form: Form, percent: u8, serial: bool) -
     if serial {
         let survives = 1.0 - f64::from(percent) / 100.0;
         // One byte in `every` is damaged: exp(-BEAT / every) of the beats stay whole.
-        room.cable.noise((BEAT / -survives.ln()) as u32);
+        room.pair.cable.noise((BEAT / -survives.ln()) as u32);
     }
     let at = Instant::now();
-    room.watch(span(room, form))?;
+    room.pair.idle(span(room, form))?;
     let mut values = Values::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
-    room.cable.noise(0);
+    room.pair.cable.noise(0);
     mend(room)?;
     counted?;
     values.insert("watched_s".into(), at.elapsed().as_secs_f64());
@@ -67,11 +68,11 @@ fn lossy(room: &mut Room, owner: Owner, form: Form, percent: u8, serial: bool) -
 }
 
 /// What the owner says is lost, on Ethernet; what it is told arrives. Its serial line stays.
-pub fn one_way(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
+pub fn one_way(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     let (here, there) = ports(room, owner)?;
     drop_frames(room, &format!("iifname {here} oifname {there} meta protocol != arp drop\n"))?;
     let at = Instant::now();
-    room.watch(if form == Form::Whole { Duration::from_secs(60) } else { span(room, form) })?;
+    room.pair.idle(if form == Form::Whole { Duration::from_secs(60) } else { span(room, form) })?;
     let mut values = Values::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     mend(room)?;
@@ -81,10 +82,10 @@ pub fn one_way(room: &mut Room, owner: Owner, form: Form) -> Result<Values> {
 }
 
 /// Apache answers late under this; what counts are moves and holders.
-pub fn load(room: &mut Room, _owner: Owner, form: Form) -> Result<Values> {
+pub fn load(room: &mut Room, _owner: Side, form: Form) -> Result<Values> {
     let busy = room.load(4)?;
     let at = Instant::now();
-    room.watch(span(room, form))?;
+    room.pair.idle(span(room, form))?;
     let mut values = Values::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     drop(busy);
@@ -93,8 +94,8 @@ pub fn load(room: &mut Room, _owner: Owner, form: Form) -> Result<Values> {
     Ok(values)
 }
 
-fn ports(room: &mut Room, owner: Owner) -> Result<(String, String)> {
-    let mut port = |who| Ok::<_, anyhow::Error>(room.member(who)?.node.port().context("it is on")?.to_owned());
+fn ports(room: &mut Room, owner: Side) -> Result<(String, String)> {
+    let mut port = |who| Ok::<_, anyhow::Error>(room.pair.at_mut(who).node.port().context("it is on")?.to_owned());
     Ok((port(owner)?, port(owner.other())?))
 }
 
@@ -102,9 +103,9 @@ fn drop_frames(room: &Room, rules: &str) -> Result<()> {
     let table = format!(
         "table bridge lab {{\nchain forward {{\ntype filter hook forward priority 0; policy accept;\n{rules}}}\n}}\n"
     );
-    room.lab.on_switch(&["nft", &table])?.ok("nft, which loses frames").map(drop)
+    room.pair.lab.on_switch(&["nft", &table])?.ok("nft, which loses frames").map(drop)
 }
 
 fn mend(room: &Room) -> Result<()> {
-    room.lab.on_switch(&["nft", "delete table bridge lab"])?.ok("nft, which loses none any more").map(drop)
+    room.pair.lab.on_switch(&["nft", "delete table bridge lab"])?.ok("nft, which loses none any more").map(drop)
 }

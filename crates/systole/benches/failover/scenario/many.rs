@@ -2,17 +2,18 @@
 //! Not here: the announcement of each; `make bench` measures that for ours.
 
 use super::{Form, Values, faults};
-use crate::comparison::room::{Owner, Room};
+use crate::comparison::room::Room;
 use anyhow::Result;
 use std::time::Duration;
+use systole_lab::Side;
 
 /// One by one and by script, a thousand take minutes.
 const PATIENCE: Duration = Duration::from_secs(400);
 
-pub fn addresses(room: &mut Room, owner: Owner, _form: Form) -> Result<Values> {
+pub fn addresses(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let at = room.power_cut(owner)?;
     let name = owner.other().name();
-    let up = room.stop().until(PATIENCE, || room.holders.crowd_up(name))?;
+    let up = room.pair.stop().until(PATIENCE, || room.pair.holders.crowd_up(name))?;
     let mut values = faults::arrived(room, at, owner.other(), PATIENCE)?;
     match up {
         Some((first, last)) => {

@@ -1,9 +1,9 @@
 //! What can happen to one machine, one cable or the router, and how it is mended.
 //! Not here: when, and what it costs.
 
-use crate::pair::{Member, Pair};
+use crate::pair::{Member, Pair, signal};
 use crate::stalls::Dice;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::fmt;
 use systole_lab::Client;
 
@@ -50,17 +50,6 @@ pub struct Misfortune {
 const FILTER: &str = "nft 'add table inet nobeats; add chain inet nobeats in { type filter hook input priority 0; }; \
                       add rule inet nobeats in udp dport 694 drop'";
 
-fn done(member: &Member, line: &str) {
-    member.node.sh(line).unwrap().ok(line).unwrap();
-}
-
-fn signal(pids: Vec<u32>, signal: Signal) {
-    for pid in pids {
-        // Some end with another one.
-        let _ = kill_process(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), signal);
-    }
-}
-
 impl Misfortune {
     pub fn roll(dice: &mut Dice) -> Misfortune {
         let kind = KINDS[usize::try_from(dice.next() % KINDS.len() as u64).unwrap()];
@@ -80,13 +69,13 @@ impl Misfortune {
             Kind::Unplugged => drop(member.node.unplug().unwrap()),
             Kind::SilentPort => drop(member.node.silence(true).unwrap()),
             Kind::DeafPort => member.node.mute(true).unwrap(),
-            Kind::StandsStill => signal([heart(member), member.hands(), member.apache()].concat(), Signal::STOP),
-            Kind::HeartKilled => signal(heart(member), Signal::KILL),
-            Kind::HandsKilled => signal(member.hands(), Signal::KILL),
-            Kind::BothKilled => signal([heart(member), member.hands()].concat(), Signal::KILL),
-            Kind::Stopped => signal(heart(member), Signal::TERM),
-            Kind::ServiceKilled => signal(member.apache(), Signal::KILL),
-            Kind::BeatsFiltered => done(member, FILTER),
+            Kind::StandsStill => _ = signal(&[heart(member), member.hands(), member.apache()].concat(), Signal::STOP),
+            Kind::HeartKilled => _ = signal(&heart(member), Signal::KILL),
+            Kind::HandsKilled => _ = signal(&member.hands(), Signal::KILL),
+            Kind::BothKilled => _ = signal(&[heart(member), member.hands()].concat(), Signal::KILL),
+            Kind::Stopped => _ = signal(&heart(member), Signal::TERM),
+            Kind::ServiceKilled => _ = signal(&member.apache(), Signal::KILL),
+            Kind::BeatsFiltered => _ = member.sh(FILTER),
             Kind::NullModem | Kind::RouterSilent => {}
         }
     }
@@ -104,10 +93,10 @@ impl Misfortune {
             Kind::SilentPort => drop(member.node.silence(false).unwrap()),
             Kind::DeafPort => member.node.mute(false).unwrap(),
             Kind::StandsStill => {
-                signal([vec![member.daemon().pid()], member.hands(), member.apache()].concat(), Signal::CONT);
+                signal(&[vec![member.daemon().pid()], member.hands(), member.apache()].concat(), Signal::CONT);
             }
             Kind::PowerCut | Kind::HeartKilled | Kind::BothKilled | Kind::Stopped => member.start(),
-            Kind::BeatsFiltered => done(member, "nft delete table inet nobeats"),
+            Kind::BeatsFiltered => _ = member.sh("nft delete table inet nobeats"),
             _ => {}
         }
     }

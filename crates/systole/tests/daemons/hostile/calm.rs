@@ -1,7 +1,7 @@
 //! That nothing has happened: the service where it was, both nodes active, and no word of the contrary in either log.
 //! Not here: what was done to them meanwhile.
 
-use crate::pair::{Member, Pair};
+use crate::pair::Pair;
 use std::time::Instant;
 
 /// What a log says when a peer is judged or a group moves. A node that hears of a number which it never said steps
@@ -26,14 +26,14 @@ pub struct Calm {
 
 impl Calm {
     pub fn from_now(pair: &Pair) -> Calm {
-        Calm { from: Instant::now(), said: members(pair).map(|member| member.said().len()) }
+        Calm { from: Instant::now(), said: pair.both().map(|member| member.said().len()) }
     }
 
     /// Nothing has moved since; `owner` serves.
     pub fn holds(&self, pair: &Pair, owner: &str, what: &str) {
         pair.settled(owner);
         pair.undisturbed(owner, self.from);
-        for (member, other) in members(pair).into_iter().zip(["beta", "alpha"]) {
+        for (member, other) in pair.both().into_iter().zip(["beta", "alpha"]) {
             assert_eq!(member.sees(other), "active", "{what}\n{}", pair.logs());
         }
         for line in self.lines(pair) {
@@ -44,7 +44,7 @@ impl Calm {
     /// What both logs have said since.
     pub fn lines(&self, pair: &Pair) -> Vec<String> {
         let mut all = Vec::new();
-        for (member, known) in members(pair).into_iter().zip(self.said) {
+        for (member, known) in pair.both().into_iter().zip(self.said) {
             all.extend(member.said().get(known..).unwrap_or_default().lines().map(str::to_owned));
         }
         all
@@ -58,8 +58,4 @@ impl Calm {
         let counts: Vec<u64> = told.map(|line| count(line).unwrap_or_else(|| panic!("no count in {line}"))).collect();
         (counts.iter().sum(), counts.len())
     }
-}
-
-fn members(pair: &Pair) -> [&Member; 2] {
-    [&pair.alpha, &pair.beta]
 }

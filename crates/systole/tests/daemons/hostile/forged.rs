@@ -100,9 +100,7 @@ fn a_sender_does_not_say_how_long_it_may_be_silent() {
 #[test]
 fn a_leftover_crc_lets_nobody_in() {
     let mut pair = pair("off", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n2 crc\n", 0o600);
-    }
+    pair.write("authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n2 crc\n", 0o600);
     let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
     pair.up();
     let calm = Calm::from_now(&pair);

@@ -2,7 +2,7 @@
 
 use super::calm::Calm;
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
-use crate::pair::{HARESOURCES, Pair, pair, write};
+use crate::pair::{HARESOURCES, Pair, pair};
 use std::time::{Duration, Instant};
 use systole_core::{Body, Generation, Message, NodeName, Sequence};
 use systole_lab::Stranger;
@@ -11,9 +11,7 @@ use systole_wire::encode_text;
 /// A pair whose frames anybody can sign, and a stranger.
 pub fn open_pair() -> (Pair, Stranger) {
     let mut pair = pair("off", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        write(&member.node, "authkeys", "auth 1\n1 crc\n", 0o600);
-    }
+    pair.write("authkeys", "auth 1\n1 crc\n", 0o600);
     let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
@@ -84,7 +82,7 @@ fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
         "{lines:?}"
     );
     assert!(lines.iter().filter(|line| line.contains("mallory-")).count() <= 2 * 16, "{lines:?}");
-    let nodes = pair.beta.status()["nodes"].as_array().unwrap().iter().map(|n| n["name"].clone()).collect::<Vec<_>>();
+    let nodes = pair.beta.status().nodes.into_iter().map(|node| node.name).collect::<Vec<_>>();
     assert_eq!(nodes, ["alpha", "beta"]);
     assert_eq!(beat_of(&stranger, "alpha", &keys).uuid, uuid);
 }

@@ -15,10 +15,6 @@ fn recorded(auto_failback: &str) -> (Pair, Stranger) {
     (pair, stranger)
 }
 
-fn both_active(pair: &Pair) {
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-}
-
 /// The frames of one node's life, in order.
 fn life_of(node: &str, life: Generation, heard: &[Datagram]) -> Vec<Vec<u8>> {
     let of_it = |datagram: &&Datagram| {
@@ -75,11 +71,11 @@ fn a_recording_moves_no_running_node() {
     }
     pair.beta.stop();
     pair.beta.start();
-    both_active(&pair);
+    pair.both_active();
     pair.alpha.stop();
     pair.page("beta", Instant::now());
     pair.alpha.start();
-    both_active(&pair);
+    pair.both_active();
     pair.wait("the group at home", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.settled("alpha");
     let recording: Vec<Vec<u8>> = stranger.heard(from).into_iter().map(|datagram| datagram.bytes).collect();
@@ -136,7 +132,7 @@ fn a_recording_convinces_no_booting_node() {
     pair.page("beta", Instant::now());
     pair.alpha.start();
     pair.settled("alpha");
-    both_active(&pair);
+    pair.both_active();
     let heard = stranger.heard(from);
     let lives = lives_of("alpha", &heard);
     assert_eq!(lives.len(), 2, "{lives:?}");
@@ -167,7 +163,7 @@ fn a_recording_convinces_no_booting_node() {
             pair.wait("4 beats of beta", |_| Ok(beats_since(&stranger, "beta", &sha1(1), from) >= 4));
             pair.alpha.node.silence(false).unwrap();
             pair.cable.restore();
-            both_active(&pair);
+            pair.both_active();
             pair.wait("15 beats of beta", |_| Ok(beats_since(&stranger, "beta", &sha1(1), from) >= 15));
         });
         pair.settled("alpha");

@@ -35,7 +35,7 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
         // The null-modem tells of it, whoever has died.
         let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
         println!("power cut to page: {outage:?}");
-        assert!(outage < DEADTIME / 2, "{outage:?}\n{}", pair.story());
+        assert!(outage < DEADTIME / 2, "{outage:?}\n{}", pair.logs());
     }
     pair.settled("beta");
     pair.alpha.node.power_on().unwrap();
@@ -134,10 +134,10 @@ pub fn partition(kinds: Kinds) {
     pair.settled(&winner);
     let (now, before) = (pair.member(&winner).apache(), &served[usize::from(winner == "beta")]);
     if pair.member(&winner).kind == Kind::Ours {
-        assert_eq!(now.first(), before.first(), "the winner's Apache is the one from before\n{}", pair.story());
+        assert_eq!(now.first(), before.first(), "the winner's Apache is the one from before\n{}", pair.logs());
     }
     let loser = if winner == "alpha" { &pair.beta } else { &pair.alpha };
-    assert_eq!(loser.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(loser.apache(), [0; 0], "{}", pair.logs());
     pair.done(&[CUT, SPLIT].concat());
 }
 
@@ -212,7 +212,7 @@ fn lost_way(kinds: Kinds, lose: Step, find: Step) {
     lose(&mut pair.alpha.node).unwrap();
     pair.page("beta", from);
     pair.settled("beta");
-    assert_eq!(pair.beta.sees("alpha"), "active", "over the serial line\n{}", pair.story());
+    assert_eq!(pair.beta.sees("alpha"), "active", "over the serial line\n{}", pair.logs());
     find(&mut pair.alpha.node).unwrap();
     pair.calm();
     pair.settled("beta");

@@ -1,7 +1,7 @@
 //! The three files of a pair, the same on both machines.
 //! Not here: what runs with them.
 
-use std::os::unix::fs::PermissionsExt;
+use crate::pair::write;
 use systole_lab::Node;
 use systole_wire::{Keys, Method};
 
@@ -59,11 +59,4 @@ impl Files {
         };
         Keys::new(1, [(1, method, secret)]).unwrap()
     }
-}
-
-/// Writes a file into the machine's /etc/ha.d.
-fn write(node: &Node, name: &str, text: &str, mode: u32) {
-    let path = node.disk("/etc/ha.d").join(name);
-    std::fs::write(&path, text).unwrap();
-    std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).unwrap();
 }

@@ -30,7 +30,7 @@ pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
     }
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
     pair.alpha.standby("all");
     pair.settled("beta");
     pair.never_two(began);
@@ -80,7 +80,7 @@ pub fn stay(kinds: Kinds) {
     // Frames of both: more than 500 of each, which is all the original keeps.
     pair.wait("1,200 frames", |pair| frames(pair) > start + 1200);
     for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
-        assert_eq!(member.sees(other), "active", "{}", pair.story());
+        assert_eq!(member.sees(other), "active", "{}", pair.logs());
     }
     pair.undisturbed("alpha", from);
     assert!(from.elapsed() > Duration::from_secs(10), "too fast to be true");
@@ -95,7 +95,7 @@ pub fn alone(kinds: Kinds) {
         pair.member_mut(first).start();
         pair.page(first, from);
         let served = pair.prober.look(|seen| seen.first(from, first)).unwrap();
-        assert!(served - from > Duration::from_secs(10), "before initdead\n{}", pair.story());
+        assert!(served - from > Duration::from_secs(10), "before initdead\n{}", pair.logs());
         pair.settled(first);
         pair.calm();
         let joined = Instant::now();
@@ -104,7 +104,7 @@ pub fn alone(kinds: Kinds) {
         pair.calm();
         pair.settled(first);
         pair.undisturbed(first, joined);
-        assert_eq!(pair.member(second).apache(), [0; 0], "{}", pair.story());
+        assert_eq!(pair.member(second).apache(), [0; 0], "{}", pair.logs());
         pair.done(super::failures::CUT);
     }
 }

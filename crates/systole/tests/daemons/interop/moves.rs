@@ -45,7 +45,7 @@ pub fn leave_and_return(kinds: Kinds) {
     pair.friends();
     pair.page("alpha", Instant::now());
     pair.settled("alpha");
-    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
     pair.never_two(from);
     pair.calm();
     pair.done(LEFT);
@@ -63,7 +63,7 @@ pub fn leave_and_stay_away(kinds: Kinds) {
     pair.calm();
     pair.settled("beta");
     pair.undisturbed("beta", back);
-    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
     pair.never_two(from);
     pair.done(LEFT);
 }
@@ -81,7 +81,7 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
         pair.calm();
         pair.settled("alpha");
         pair.undisturbed("alpha", from);
-        assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.story());
+        assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
         pair.done(LEFT);
     }
 }
@@ -95,11 +95,11 @@ fn handed_over(pair: &mut Pair) {
     pair.alpha.stop();
     pair.page("beta", from);
     let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
-    assert!(outage < DEADTIME, "a clean stop must not look like a death: {outage:?}\n{}", pair.story());
+    assert!(outage < DEADTIME, "a clean stop must not look like a death: {outage:?}\n{}", pair.logs());
     let said = pair.beta.log();
-    assert!(said.contains("Received shutdown notice from 'alpha'"), "a stop looks like a death: {}", pair.story());
+    assert!(said.contains("Received shutdown notice from 'alpha'"), "a stop looks like a death: {}", pair.logs());
     pair.settled("beta");
-    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
 }
 
 /// Two groups, each with a home of its own: together, apart, and after the loss of either machine.
@@ -166,9 +166,9 @@ pub fn legacy(kinds: Kinds) {
     pair.alpha.start();
     pair.friends();
     pair.settled("alpha");
-    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.story());
+    assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
     let words = |member: &Member| member.kind == Kind::Ours || member.holds().as_deref() == Some("none");
-    assert!(words(&pair.alpha) && words(&pair.beta), "{}", pair.story());
+    assert!(words(&pair.alpha) && words(&pair.beta), "{}", pair.logs());
     pair.never_two(from);
     pair.done(LEFT);
 }

@@ -22,7 +22,7 @@ pub fn losses(kinds: Kinds) {
         lossy(member, "10");
     }
     let filled = |member: &Member| {
-        let log = everything(member);
+        let log = member.original().log();
         count(&log, "lost packet(s) for [") > 4 && count(&log, "No pkts missing from") > 4
     };
     // Two of ours ask for nothing: their beats carry all they have to say.
@@ -57,14 +57,14 @@ pub fn restarted_at_once(kinds: Kinds) {
     pair.beta.kill();
     pair.beta.start();
     pair.wait("the new life to be known", |pair| {
-        let log = everything(&pair.alpha);
+        let log = pair.alpha.original().log();
         count(&log, "Node beta was started anew") + count(&log, "Heartbeat restart on node beta") == 1
     });
     pair.friends();
     pair.calm();
     pair.settled("alpha");
     pair.never_two(from);
-    assert_eq!(count(&everything(&pair.alpha), "is dead"), 0, "{}", pair.story());
+    assert_eq!(count(&pair.alpha.original().log(), "is dead"), 0, "{}", pair.logs());
     pair.done(&["Heartbeat restart on node beta", "Late heartbeat"]);
 }
 
@@ -86,17 +86,9 @@ fn whole(member: &Member) {
 }
 
 fn nothing_lost_for_good(pair: &Pair, member: &Member) {
-    let log = everything(member);
+    let log = member.original().log();
     for word in ["Irretrievably lost", "Message hist queue", "lost a lot of packets", "is dead", "is gone"] {
-        assert_eq!(count(&log, word), 0, "{word} on {}\n{}", member.name(), pair.story());
-    }
-}
-
-/// The whole log, of whichever daemon.
-fn everything(member: &Member) -> String {
-    match member.kind {
-        Kind::Original => member.original().log(),
-        Kind::Ours => std::fs::read_to_string(member.node.disk("/var/log/ha-log")).unwrap_or_default(),
+        assert_eq!(count(&log, word), 0, "{word} on {}\n{}", member.name(), pair.logs());
     }
 }
 

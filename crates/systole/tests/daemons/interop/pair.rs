@@ -1,18 +1,17 @@
-//! Two machines on one switch and one cable, each with the original or with ours, the same three files on both, and eyes
-//! on page, addresses and frames. Not here: any scenario.
+//! The pair with the original or with ours on each machine, a second address, and a capture of all frames.
+//! Not here: any scenario.
 
 use super::capture::Capture;
 use super::files::Files;
 use super::member::{Kind, Member};
-use crate::pair::CLIENT;
+use crate::pair::wraps;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use systole_lab::{Client, Holders, Lab, Machine, NullModem, Original, Prober, Stop, Turn};
+use systole_lab::{Holders, Original, Turn, last_lines};
 
-pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 236);
 /// Of the second group, where there is one.
 pub const SECOND: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
 pub const DEADTIME: Duration = Duration::from_secs(4);
@@ -24,68 +23,39 @@ pub type Kinds = (Kind, Kind);
 
 pub struct Pair {
     // Dropped in this order.
-    pub prober: Prober,
-    pub holders: Arc<Holders>,
     pub second: Arc<Holders>,
     pub capture: Capture,
-    pub alpha: Member,
-    pub beta: Member,
-    pub cable: NullModem,
-    _client: Client,
+    inner: crate::pair::Pair<Member>,
     files: Files,
-    stop: Stop,
-    lab: Lab,
     began: SystemTime,
     forgiven: Vec<String>,
-    _turn: Turn,
 }
+wraps!(Pair, crate::pair::Pair<Member>);
 
 /// A pair with its files written and nothing started.
 pub fn pair(kinds: Kinds, files: &Files) -> Pair {
-    let turn = Turn::take();
-    let began = SystemTime::now();
-    let stop = Stop::new().unwrap();
-    let lab = Lab::new(&stop).unwrap();
-    let cable = NullModem::new().unwrap();
-    cable.tap();
-    let holders = Arc::new(Holders::new(ADDRESS).unwrap());
     let second = Arc::new(Holders::new(SECOND).unwrap());
-    let capture = Capture::start(lab.switch_pid(), &[694]);
-    let member = |name: &str, number: usize, kind: Kind| {
-        let machine = Machine {
-            name: name.into(),
-            address: format!("192.168.1.{number}/24"),
-            program: Some(env!("CARGO_BIN_EXE_systole").into()),
-            serial: Some(cable.ends()[number - 1].clone()),
-        };
-        let mut node = lab.machine(machine).unwrap();
-        node.watched_by(&holders);
-        node.routed_by(CLIENT).unwrap();
-        node.watched_by(&second);
-        node.power_on().unwrap();
-        let member = Member::new(kind, node);
+    let inner = crate::pair::Pair::new(Some(Turn::take()), PATIENCE, |mut node| {
+        node.watched_by(&second).unwrap();
+        let member = Member::new(if node.name() == "alpha" { kinds.0 } else { kinds.1 }, node);
         files.write(&member.node);
         member
-    };
-    let (alpha, beta) = (member("alpha", 1, kinds.0), member("beta", 2, kinds.1));
-    let client = lab.client(&format!("{CLIENT}/24")).unwrap();
-    let prober = client.probe_every(ADDRESS, Duration::from_millis(20)).unwrap();
-    let files = files.clone();
-    Pair {
-        prober,
-        holders,
-        second,
-        capture,
-        alpha,
-        beta,
-        cable,
-        _client: client,
-        files,
-        stop,
-        lab,
-        began,
-        forgiven: Vec::new(),
-        _turn: turn,
+    });
+    inner.cable.tap();
+    let capture = Capture::start(inner.lab.switch_pid(), &[694]);
+    Pair { second, capture, inner, files: files.clone(), began: SystemTime::now(), forgiven: Vec::new() }
+}
+
+/// A failed test shows the last frames, and where all frames and logs are kept.
+impl Drop for Pair {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let frames = self.capture.transcript(&self.files.keys(), self.began);
+            let frames: String = frames.split_inclusive('\n').filter(|line| !line.contains("t=NS_ackmsg")).collect();
+            let whole = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("story-{}.txt", std::process::id()));
+            let kept = std::fs::write(&whole, format!("{}{}--- frames\n{frames}", self.alpha.log(), self.beta.log()));
+            println!("--- frames\n{}\nthe whole: {:?}", last_lines(&frames, 20), kept.map(|()| whole));
+        }
     }
 }
 
@@ -124,20 +94,12 @@ impl Pair {
             "table bridge loss\ndelete table bridge loss\ntable bridge loss {{\nchain forward {{\n\
              type filter hook forward priority 0\n{which} counter drop\n}}\n}}"
         );
-        let switch = self.lab.switch_pid().to_string();
-        let done = Command::new("nsenter").args(["--net", "--target", &switch, "nft", &rules]).output().unwrap();
-        assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    }
-
-    /// Lets them run, as long as nothing is to be waited for.
-    pub fn pause(&self, time: Duration) {
-        let _: Option<()> = self.stop.until(time, || Ok(None)).unwrap();
+        self.lab.on_switch(&["nft", &rules]).unwrap().ok("nft").unwrap();
     }
 
     /// Waits until `condition` holds; a failure shows what was said.
     pub fn wait(&self, what: &str, mut condition: impl FnMut(&Pair) -> bool) {
-        let seen = self.stop.until(PATIENCE, || Ok(condition(self).then_some(()))).unwrap();
-        assert!(seen.is_some(), "waited {PATIENCE:?} for: {what}\n{}", self.story());
+        self.inner.wait(what, |_| Ok(condition(self)));
     }
 
     /// Waits until nothing but beats has passed for two seconds: an original refuses every move while another is not
@@ -146,40 +108,6 @@ impl Pair {
         let keys = self.files.keys();
         self.wait("nothing but beats for two seconds", |pair| {
             pair.capture.silent_since(&keys) > Duration::from_secs(2) && !pair.capture.hands_over(&keys)
-        });
-    }
-
-    /// Logs and frames, for whoever reads a failure: the end of each, and where the whole is kept. Short, so that what
-    /// failed is not lost before it in the output of a whole run.
-    pub fn story(&self) -> String {
-        let frames = self.capture.transcript(&self.files.keys(), self.began);
-        let frames: Vec<&str> = frames.lines().filter(|line| !line.contains("t=NS_ackmsg")).collect();
-        let whole = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("story-{}.txt", std::process::id()));
-        let text = format!("{}{}--- frames\n{}\n", self.alpha.log(), self.beta.log(), frames.join("\n"));
-        std::fs::write(&whole, text).unwrap();
-        let frames = end(&frames.join("\n"), 20);
-        let logs = [&self.alpha, &self.beta].map(|member| end(&member.log(), 25));
-        format!("{}\n{}\n--- frames\n{frames}\nthe whole: {}\n", logs[0], logs[1], whole.display())
-    }
-
-    /// Waits for a good page of `who` after `from`.
-    pub fn page(&self, who: &str, from: Instant) {
-        self.wait(&format!("a page of {who}"), |pair| pair.prober.look(|seen| seen.first(from, who)).is_some());
-    }
-
-    /// Waits until `who` has answered 50 requests in a row, and holds the address alone.
-    pub fn settled(&self, who: &str) {
-        let from = Instant::now();
-        self.wait(&format!("50 pages in a row of {who}, sole holder"), |pair| {
-            pair.prober.look(|seen| seen.steady(from, who, 50)) && pair.holders.now().unwrap() == [who]
-        });
-    }
-
-    /// Waits until `who` holds the address alone and some requests in a row were answered by it.
-    pub fn settled_despite_loss(&self, who: &str) {
-        let from = Instant::now();
-        self.wait(&format!("10 pages in a row of {who}, sole holder"), |pair| {
-            pair.prober.look(|seen| seen.steady(from, who, 10)) && pair.holders.now().unwrap() == [who]
         });
     }
 
@@ -194,15 +122,15 @@ impl Pair {
             let recent = seen.answers.iter().filter(|answer| answer.asked > from);
             recent.filter(|answer| answer.who.as_deref() != Some(who)).count()
         });
-        assert_eq!(others, 0, "requests without a page of {who}\n{}", self.story());
+        assert_eq!(others, 0, "requests without a page of {who}\n{}", self.logs());
         self.never_two(from);
-        assert_eq!(self.holders.now().unwrap(), [who], "{}", self.story());
+        assert_eq!(self.holders.now().unwrap(), [who], "{}", self.logs());
     }
 
     /// No two machines have held an address at once since `from`.
     pub fn never_two(&self, from: Instant) {
         for holders in [&self.holders, &self.second] {
-            assert_eq!(holders.two_at_once(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.story());
+            assert_eq!(holders.two_at_once(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());
         }
     }
 
@@ -214,7 +142,7 @@ impl Pair {
         if self.alpha.kind == Kind::Original && self.beta.kind == Kind::Original {
             self.forgiven = lost;
         } else {
-            assert!(lost.iter().all(|line| self.forgiven.contains(line)), "{lost:#?}\n{}", self.story());
+            assert!(lost.iter().all(|line| self.forgiven.contains(line)), "{lost:#?}\n{}", self.logs());
         }
     }
 
@@ -229,12 +157,12 @@ impl Pair {
         let expected = [expected, &["T_STARTING received during takeover"]].concat();
         let known = |line: &String| self.forgiven.contains(line) || expected.iter().any(|known| line.contains(known));
         let complaints: Vec<&String> = all.iter().flatten().filter(|line| !known(line)).collect();
-        assert!(complaints.is_empty(), "complaints of the original: {complaints:#?}\n{}", self.story());
+        assert!(complaints.is_empty(), "complaints of the original: {complaints:#?}\n{}", self.logs());
         // On a serial line a power cut leaves half a frame; a datagram is whole or not there.
         for member in [&self.alpha, &self.beta] {
             let log = member.original().log();
             let refused: Vec<&str> = log.lines().filter(|l| l.contains("eth0: ") && l.contains("refused")).collect();
-            assert!(refused.is_empty(), "{refused:#?}\n{}", self.story());
+            assert!(refused.is_empty(), "{refused:#?}\n{}", self.logs());
         }
         self.decode();
     }
@@ -263,12 +191,6 @@ impl Pair {
             );
         }
     }
-}
-
-/// The last lines of a text.
-pub fn end(text: &str, count: usize) -> String {
-    let lines: Vec<&str> = text.lines().collect();
-    lines[lines.len().saturating_sub(count)..].join("\n")
 }
 
 /// Can this run here? If not it is said past the capture, so that it cannot be overlooked.

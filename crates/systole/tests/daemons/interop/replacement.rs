@@ -22,15 +22,15 @@ pub fn replace(kinds: Kinds) {
     pair.settled("alpha");
     pair.calm();
     let moves = moves(&pair, from);
-    assert_eq!(moves, ["alpha", "beta", "alpha"], "two planned moves and no more\n{}", pair.story());
+    assert_eq!(moves, ["alpha", "beta", "alpha"], "two planned moves and no more\n{}", pair.logs());
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < DEADTIME, "a planned move must not look like a death: {gap:?}\n{}", pair.story());
+    assert!(gap.length < DEADTIME, "a planned move must not look like a death: {gap:?}\n{}", pair.logs());
     pair.never_two(from);
     if new == Kind::Ours {
         pair.wait("both to know that they speak claims", |pair| {
             let knows = |member: &super::member::Member| {
-                let nodes = member.status()["nodes"].as_array().cloned().unwrap_or_default();
-                !nodes.is_empty() && nodes.iter().all(|node| node["me"] == true || node["systole"] == true)
+                let nodes = member.status().nodes;
+                !nodes.is_empty() && nodes.iter().all(|node| node.me || node.systole == Some(true))
             };
             knows(&pair.alpha) && knows(&pair.beta)
         });
@@ -38,8 +38,8 @@ pub fn replace(kinds: Kinds) {
     // The state directory tells every daemon which life this is and who it is.
     for member in [&pair.alpha, &pair.beta] {
         let log = member.original().log();
-        assert!(!log.contains("changed its uuid"), "{}", pair.story());
-        assert!(!log.contains("replay"), "{}", pair.story());
+        assert!(!log.contains("changed its uuid"), "{}", pair.logs());
+        assert!(!log.contains("replay"), "{}", pair.logs());
     }
     pair.done(super::moves::LEFT);
 }

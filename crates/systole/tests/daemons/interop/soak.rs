@@ -21,12 +21,12 @@ pub fn soak(kinds: Kinds) {
     let half = Duration::from_secs(seconds) / 2;
     rest(&pair, "alpha", half);
     pair.alpha.standby("all");
-    pair.settled_despite_loss("beta");
+    pair.settled_after("beta", 10);
     rest(&pair, "beta", half);
     for member in [&pair.alpha, &pair.beta] {
         let log = member.original().log();
-        assert!(!log.contains("Message hist queue is filling up"), "{}", pair.story());
-        assert!(!log.contains("Irretrievably lost packet"), "{}", pair.story());
+        assert!(!log.contains("Message hist queue is filling up"), "{}", pair.logs());
+        assert!(!log.contains("Irretrievably lost packet"), "{}", pair.logs());
     }
     pair.done(&["lost packet(s) for", "Late heartbeat"]);
 }
@@ -36,8 +36,8 @@ fn rest(pair: &Pair, owner: &str, long: Duration) {
     let from = Instant::now();
     let mut looked = Instant::now();
     while from.elapsed() < long {
-        pair.pause(Duration::from_secs(1));
-        assert_eq!(pair.holders.now().unwrap(), [owner], "after {:?}\n{}", from.elapsed(), pair.story());
+        pair.idle(Duration::from_secs(1)).unwrap();
+        assert_eq!(pair.holders.now().unwrap(), [owner], "after {:?}\n{}", from.elapsed(), pair.logs());
         if looked.elapsed() > Duration::from_secs(10) {
             looked = Instant::now();
             for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
@@ -49,16 +49,16 @@ fn rest(pair: &Pair, owner: &str, long: Duration) {
         let recent = seen.answers.iter().filter(|answer| answer.asked > from);
         recent.filter(|answer| answer.who.as_deref().is_some_and(|who| who != owner)).count()
     });
-    assert_eq!(others, 0, "pages of another than {owner}\n{}", pair.story());
+    assert_eq!(others, 0, "pages of another than {owner}\n{}", pair.logs());
     pair.never_two(from);
 }
 
 fn well(pair: &Pair, member: &Member, other: &str) {
-    assert_eq!(member.sees(other), "active", "{} of {other}\n{}", member.name(), pair.story());
+    assert_eq!(member.sees(other), "active", "{} of {other}\n{}", member.name(), pair.logs());
     for link in ["eth0", "/dev/ttyS0"] {
-        assert!(member.link_up(other, link), "{link} on {}\n{}", member.name(), pair.story());
+        assert!(member.link_up(other, link), "{link} on {}\n{}", member.name(), pair.logs());
     }
     if member.kind == Kind::Original {
-        assert_ne!(member.holds().as_deref(), Some("transition"), "{}", pair.story());
+        assert_ne!(member.holds().as_deref(), Some("transition"), "{}", pair.logs());
     }
 }

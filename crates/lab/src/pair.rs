@@ -1,0 +1,186 @@
+//! The pair of the demo, the benches and the daemon tests: two machines, a switch, a null-modem and a client with a browser.
+//! Not here: what runs on a machine (member.rs).
+
+use crate::{Client, Holders, Lab, Machine, Member, Node, NullModem, Prober, SerialEnd, Stop};
+use anyhow::{Context, Result};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The service address of the tutorial.
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 236);
+/// The address of the client, which is also the router of both machines.
+pub const CLIENT: &str = "192.168.1.100";
+/// The host names, unless the wiring gives others.
+pub const NAMES: [&str; 2] = ["alpha", "beta"];
+/// The addresses of both machines on eth0.
+pub const CARDS: [&str; 2] = ["192.168.1.1", "192.168.1.2"];
+
+/// What differs between pairs.
+#[derive(Debug, Clone)]
+pub struct Wiring<'a> {
+    pub names: [&'a str; 2],
+    /// The program under test.
+    pub program: Option<&'a Path>,
+    /// Each machine gets its own copy of the program, so that they share no page of memory.
+    pub copied: bool,
+    /// The null-modem is plugged in.
+    pub serial: bool,
+    /// The addresses that `holders` watches beside [`ADDRESS`]. With `None` it watches nothing, and takes no time from a benchmark.
+    pub watched: Option<BTreeSet<Ipv4Addr>>,
+    /// A wait fails after this time.
+    pub patience: Duration,
+}
+
+impl Default for Wiring<'_> {
+    fn default() -> Self {
+        let (watched, patience) = (Some(BTreeSet::new()), Duration::from_secs(90));
+        Wiring { names: NAMES, program: None, copied: false, serial: true, watched, patience }
+    }
+}
+
+/// One of the two machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    Alpha,
+    Beta,
+}
+
+impl Side {
+    pub const BOTH: [Side; 2] = [Side::Alpha, Side::Beta];
+
+    pub fn other(self) -> Side {
+        self.of([Side::Beta, Side::Alpha])
+    }
+
+    /// Its name in [`NAMES`].
+    pub fn name(self) -> &'static str {
+        self.of(NAMES)
+    }
+
+    fn of<T>(self, [alpha, beta]: [T; 2]) -> T {
+        if self == Side::Alpha { alpha } else { beta }
+    }
+}
+
+/// What a failed wait shows of a machine.
+pub trait Logs {
+    fn logs(&self) -> String;
+}
+
+/// `M` is a machine together with what runs on it.
+#[derive(Debug)]
+pub struct Pair<M = Member> {
+    // Dropped in this order: instruments, machines, the lab.
+    pub prober: Prober,
+    pub holders: Arc<Holders>,
+    pub alpha: M,
+    pub beta: M,
+    pub cable: NullModem,
+    pub client: Client,
+    pub lab: Lab,
+    patience: Duration,
+}
+
+impl<M> Pair<M> {
+    /// Switches both machines on and gives each to `equip`. The client asks for no page yet.
+    ///
+    /// # Errors
+    /// The machines cannot be made, or `equip` fails.
+    pub fn new(stop: &Stop, wiring: &Wiring<'_>, mut equip: impl FnMut(Node) -> Result<M>) -> Result<Pair<M>> {
+        let lab = Lab::new(stop)?;
+        let cable = NullModem::new()?;
+        let holders = Arc::new(Holders::with_crowd(ADDRESS, wiring.watched.clone().unwrap_or_default())?);
+        let mut member = |side: Side, serial: &SerialEnd| {
+            let name = side.of(wiring.names).to_owned();
+            let mut program = wiring.program.map(Path::to_owned);
+            if let Some(program) = program.as_mut().filter(|_| wiring.copied) {
+                let copy = lab.directory().join(format!("systole-of-{name}"));
+                std::fs::copy(&program, &copy).with_context(|| format!("cannot copy {}", program.display()))?;
+                *program = copy;
+            }
+            let (address, serial) = (format!("{}/24", side.of(CARDS)), wiring.serial.then(|| serial.clone()));
+            let mut node = lab.machine(Machine { name, address, program, serial })?;
+            if wiring.watched.is_some() {
+                node.watched_by(&holders)?;
+            }
+            node.routed_by(CLIENT)?;
+            node.power_on()?;
+            equip(node)
+        };
+        let [first, second] = cable.ends();
+        let (alpha, beta) = (member(Side::Alpha, first)?, member(Side::Beta, second)?);
+        let client = lab.client(&format!("{CLIENT}/24"))?;
+        Ok(Pair { prober: Prober::default(), holders, alpha, beta, cable, client, lab, patience: wiring.patience })
+    }
+
+    /// The client forgets what it saw, and asks for the page once in each `period`.
+    ///
+    /// # Errors
+    /// The client's network cannot be entered.
+    pub fn browse(&mut self, period: Duration) -> Result<()> {
+        self.prober = self.client.probe_every(ADDRESS, period)?;
+        Ok(())
+    }
+
+    pub fn both(&self) -> [&M; 2] {
+        [&self.alpha, &self.beta]
+    }
+
+    pub fn both_mut(&mut self) -> [&mut M; 2] {
+        [&mut self.alpha, &mut self.beta]
+    }
+
+    pub fn at(&self, side: Side) -> &M {
+        side.of(self.both())
+    }
+
+    pub fn at_mut(&mut self, side: Side) -> &mut M {
+        side.of(self.both_mut())
+    }
+
+    pub fn stop(&self) -> &Stop {
+        self.lab.stop()
+    }
+
+    /// Leaves the pair alone, for an observation that no event ends.
+    ///
+    /// # Errors
+    /// Interrupted.
+    pub fn idle(&self, span: Duration) -> Result<()> {
+        self.stop().until(span, || Ok(None::<()>)).map(drop)
+    }
+
+    /// How long both machines have held the address since `from`.
+    ///
+    /// # Errors
+    /// The watch has failed.
+    pub fn two_since(&self, from: Instant) -> Result<Duration> {
+        self.holders.two_at_once(from, Instant::now())
+    }
+}
+
+impl<M: Logs> Pair<M> {
+    pub fn logs(&self) -> String {
+        self.both().map(M::logs).concat()
+    }
+
+    /// Waits until `condition` gives a value.
+    ///
+    /// # Errors
+    /// Interrupted, `condition` fails, or patience ends; the last of these shows the logs.
+    pub fn until<T>(&self, what: &str, mut condition: impl FnMut(&Self) -> Result<Option<T>>) -> Result<T> {
+        let found = self.stop().until(self.patience, || condition(self))?;
+        found.with_context(|| format!("waited {:?} for: {what}\n{}", self.patience, self.logs()))
+    }
+
+    /// Waits for the first good page of `who` after `from`, and gives its moment.
+    ///
+    /// # Errors
+    /// As [`Pair::until`].
+    pub fn first_page(&self, who: &str, from: Instant) -> Result<Instant> {
+        self.until(&format!("a page of {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
+    }
+}
