@@ -6,7 +6,7 @@ use crate::bridge::{LINE_MAX, ToHands, take_lines};
 use crate::protocol::lines as framing;
 use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Wanted, understand};
 use crate::{core, pieces};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::Serialize;
 use std::fmt::Debug;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -75,9 +75,9 @@ pub fn control(data: &[u8]) {
     for line in to_hands(data, 255, REQUEST_MAX) {
         comes_back::<Question>(&line);
         comes_back::<Told>(&line);
-        let reply = match understand(&line) {
+        let reply = match understand(&line).map(|question| question.wanted) {
             // Answered by hands alone.
-            Ok(Wanted::Compare | Wanted::Explain { .. } | Wanted::Want(_)) => continue,
+            Ok(Wanted::Compare(_) | Wanted::Explain(_) | Wanted::Want(_)) => continue,
             Ok(Wanted::Ask(ask)) => match core::ask(&mut node, ask) {
                 Some(answer) => Reply { age_ms: 0, answer },
                 None => continue,

@@ -1,14 +1,15 @@
 //! `systole standby`, `takeover`, `move`, `cleanup`: asks, waits for the result, says it.
 //! Not here: what the words mean for the groups (systole-core).
 
-use super::client::{self, ClientError};
+use super::client::{Client, ClientError};
+use super::output;
 use crate::exit;
 use crate::paths::Paths;
 use crate::text::clean;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{Answer, Ask, NodeName, Which};
+use systole_core::{Ask, NodeName, Which};
 
 /// What `standby` and `takeover` take.
 #[derive(Debug, Clone, Args)]
@@ -82,8 +83,7 @@ pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
     match NodeName::new(&arguments.node) {
         Ok(node) => act(Ask::Move { group: arguments.group.clone(), node }, arguments.wait, paths),
         Err(error) => {
-            eprintln!("systole: '{}' is no node name: {error}", clean(&arguments.node, 200));
-            ExitCode::from(exit::REFUSED)
+            output::fail(exit::REFUSED, format!("'{}' is no node name: {error}", clean(&arguments.node, 200)))
         }
     }
 }
@@ -94,21 +94,22 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
 }
 
 fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
-    let (code, said) = outcome(client::ask(paths, ask, Duration::from_secs(wait.timeout.into())).map(|r| r.answer));
-    if code == 0 {
-        println!("{said}")
-    } else {
-        eprintln!("systole: {said}")
+    report(Client::of(paths).within(Duration::from_secs(wait.timeout.into())).ask(ask))
+}
+
+/// Prints how an order has ended.
+pub fn report(answer: Result<String, ClientError>) -> ExitCode {
+    match outcome(answer) {
+        (0, said) => println!("{said}"),
+        (code, why) => return output::fail(code, why),
     }
-    ExitCode::from(code)
+    ExitCode::SUCCESS
 }
 
 /// Exit status and sentence.
-pub fn outcome(answer: Result<Answer, ClientError>) -> (u8, String) {
+pub fn outcome(answer: Result<String, ClientError>) -> (u8, String) {
     match answer {
-        Ok(Answer::Done { said }) => (0, clean(&said, 4096)),
-        Ok(Answer::Refused { why }) => (exit::REFUSED, format!("refused: {}", clean(&why, 4096))),
-        Ok(Answer::Status(_)) => (exit::REFUSED, "the daemon answered another question".into()),
+        Ok(said) => (0, said),
         Err(ClientError::Late { after }) => {
             let seconds = after.as_secs();
             (exit::REFUSED, format!("no answer within {seconds} s; the work goes on, look with: systole status"))
@@ -124,11 +125,11 @@ mod tests {
 
     #[test]
     fn exit_status_follows_the_table_of_programs() {
-        let done = Answer::Done { said: "all groups run on beta".into() };
-        let refused = Answer::Refused { why: "beta is dead".into() };
+        let done = "all groups run on beta".into();
+        let refused = ClientError::Refused("beta is dead".into());
         let nobody = ClientError::NoDaemon { socket: "/run/x".into(), error: std::io::ErrorKind::NotFound.into() };
         assert_eq!(outcome(Ok(done)), (0, "all groups run on beta".into()));
-        assert_eq!(outcome(Ok(refused)), (1, "refused: beta is dead".into()));
+        assert_eq!(outcome(Err(refused)), (1, "refused: beta is dead".into()));
         let (code, text) = outcome(Err(nobody));
         assert_eq!(code, 3);
         assert!(text.contains("/run/x") && text.contains("systoled is not running"), "{text}");

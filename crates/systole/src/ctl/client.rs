@@ -1,16 +1,20 @@
 //! The client of the control socket: one question, one answer.
-//! Not here: what is asked, how the answer is shown.
+//! Not here: what can be asked (queries), how the answer is shown.
+
+mod queries;
+
+pub use queries::{Compare, Explain, History, Look, Query, ReadKeys, TestNotices};
 
 use crate::paths::Paths;
-use crate::protocol::{Compare, Explain, Question, Reply, Told, Want, Wish};
+use crate::protocol::{NOT_UNDERSTOOD, Question, Told, Wanted};
+use crate::text::clean;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
-use serde::Serialize;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use systole_core::Ask;
+use systole_core::{Answer, Ask};
 
 /// No answer is longer: the last decisions about a thousand groups with their stages, and some.
 const ANSWER_MAX: u64 = 64 << 20;
@@ -30,58 +34,57 @@ pub enum ClientError {
     Strange(String),
     #[error("the connection failed: {0}")]
     Io(#[from] io::Error),
+    #[error("refused: {0}")]
+    Refused(String),
+    /// Hands has no status to give. `silent`: heart does not answer it.
+    #[error("{why}")]
+    NoStatus { why: String, silent: bool },
+    #[error("the daemon that runs here is of an earlier version, which does not know this request: systole restart")]
+    Outdated,
 }
 
-/// Asks the daemon of this machine and waits for the answer at most `within`.
-///
-/// # Errors
-/// See [`ClientError`]; a refusal is an answer, not an error.
-pub fn ask(paths: &Paths, ask: Ask, within: Duration) -> Result<Reply, ClientError> {
-    ask_all(paths, ask, within).map(|told| told.reply)
+/// The daemon of this machine, as commands see it.
+#[derive(Debug, Clone, Copy)]
+pub struct Client<'a> {
+    paths: &'a Paths,
+    within: Option<Duration>,
 }
 
-/// As [`ask`], with what the daemon says beside its answer.
-///
-/// # Errors
-/// As [`ask`].
-pub fn ask_all(paths: &Paths, ask: Ask, within: Duration) -> Result<Told, ClientError> {
-    told(paths, &Question { ask }, within)
-}
+impl<'a> Client<'a> {
+    pub fn of(paths: &'a Paths) -> Self {
+        Client { paths, within: None }
+    }
 
-/// Has the daemon ask the other nodes for their configurations.
-///
-/// # Errors
-/// As [`ask`].
-pub fn compare(paths: &Paths, within: Duration) -> Result<Told, ClientError> {
-    told(paths, &Compare { compare: true }, within)
-}
+    /// With another timeout than the query's own.
+    pub fn within(self, within: Duration) -> Self {
+        Client { within: Some(within), ..self }
+    }
 
-/// What hands itself has.
-///
-/// # Errors
-/// As [`ask`].
-pub fn want(paths: &Paths, want: Want, within: Duration) -> Result<Told, ClientError> {
-    told(paths, &Wish { want }, within)
-}
+    /// # Errors
+    /// No answer, or a refusal.
+    pub fn ask<Q: Query>(self, query: Q) -> Result<Q::Answer, ClientError> {
+        let question = Question { level: query.with_level(), wanted: query.wanted() };
+        let of_status = matches!(question.wanted, Wanted::Ask(Ask::Status) | Wanted::Explain(_));
+        let told = told(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
+        let Answer::Refused { why } = &told.reply.answer else {
+            return Q::read(told).ok_or_else(|| ClientError::Strange("it answers another question".into()));
+        };
+        Err(match clean(why, 4096) {
+            why if why.starts_with(NOT_UNDERSTOOD) => ClientError::Outdated,
+            why if of_status => ClientError::NoStatus { why, silent: told.reply.age_ms > 0 },
+            why => ClientError::Refused(why),
+        })
+    }
 
-/// The status, and beside it the last decisions about each group.
-///
-/// # Errors
-/// As [`ask`].
-pub fn explain(paths: &Paths, level: bool, within: Duration) -> Result<Told, ClientError> {
-    told(paths, &Explain { explain: true, level }, within)
-}
-
-/// Somebody is there who would be heard.
-///
-/// # Errors
-/// As [`ask`].
-pub fn reach(paths: &Paths, within: Duration) -> Result<(), ClientError> {
-    connected(paths, within).map(drop)
+    /// # Errors
+    /// No daemon listens, or this user may not ask it.
+    pub fn reach(self) -> Result<(), ClientError> {
+        connected(self.paths, Look::WITHIN).map(drop)
+    }
 }
 
 /// Says one line and reads the answer to it.
-fn told(paths: &Paths, question: &impl Serialize, within: Duration) -> Result<Told, ClientError> {
+fn told(paths: &Paths, question: &Question, within: Duration) -> Result<Told, ClientError> {
     let mut line = serde_json::to_vec(question).map_err(|error| ClientError::Strange(error.to_string()))?;
     let begun = Instant::now();
     let mut stream = connected(paths, within)?;
@@ -144,6 +147,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn requests_are_spelled_as_released_daemons_read_them() {
+        fn spelled(query: impl Query, line: &str) {
+            let question = Question { level: query.with_level(), wanted: query.wanted() };
+            assert_eq!(serde_json::to_string(&question).unwrap(), line);
+            assert_eq!(crate::protocol::understand(line.as_bytes()), Ok(question));
+        }
+        spelled(Look, r#"{"ask":"status"}"#);
+        spelled(Ask::Restart { within_ms: Some(5) }, r#"{"ask":{"restart":{"within_ms":5}}}"#);
+        spelled(Explain { level: false }, r#"{"explain":true}"#);
+        spelled(Explain { level: true }, r#"{"explain":true,"level":true}"#);
+        spelled(Compare, r#"{"compare":true}"#);
+        spelled(History, r#"{"want":"history"}"#);
+        spelled(TestNotices, r#"{"want":"notices"}"#);
+        spelled(ReadKeys, r#"{"want":"keys"}"#);
+    }
+
+    #[test]
     fn a_stopped_daemon_whose_queue_is_full_keeps_nobody_waiting() {
         let room = tempfile::tempdir().unwrap();
         let paths = Paths { config_dir: None, state_dir: "/nonexistent".into(), run_dir: room.path().into() };
@@ -152,7 +172,7 @@ mod tests {
         rustix::net::listen(&socket, 0).unwrap();
         // The first is taken into the queue, and read by nobody; the others find no place in it.
         for _ in 0..3 {
-            let got = ask(&paths, Ask::Status, Duration::from_millis(50));
+            let got = Client::of(&paths).within(Duration::from_millis(50)).ask(Look);
             assert!(matches!(got, Err(ClientError::Late { .. })), "{got:?}");
         }
     }

@@ -1,21 +1,16 @@
 //! `systole diff`: the lines of the configuration that differ between this node and the others, as their daemons run by them.
 //! Not here: asking the other nodes (hands, comparing.rs), which lines those are (systole-config, common.rs).
 
-use super::client;
+use super::client::{Client, ClientError, Compare};
 use super::output;
 use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::Compared;
 use crate::protocol::OfNode as Told;
-use crate::protocol::{Compared, Reply, Told as Answered};
 use crate::text::clean;
 use clap::Args;
 use std::fmt::Write as _;
 use std::process::ExitCode;
-use std::time::Duration;
-use systole_core::Answer;
-
-/// A large configuration comes in many parts.
-const WITHIN: Duration = Duration::from_secs(60);
 
 /// What `diff` takes.
 #[derive(Debug, Clone, Args)]
@@ -27,21 +22,10 @@ pub struct DiffArgs {
 
 /// `systole diff`
 pub fn run(arguments: &DiffArgs, paths: &Paths) -> ExitCode {
-    let compared = match client::compare(paths, WITHIN) {
-        Ok(Answered { compared: Some(compared), .. }) => compared,
-        Ok(Answered { reply: Reply { answer: Answer::Refused { why }, .. }, .. }) => {
-            eprintln!("systole: refused: {}", clean(&why, 1000));
-            return ExitCode::from(exit::UNKNOWN);
-        }
-        Ok(_) => {
-            eprintln!("systole: the daemon answered another question");
-            return ExitCode::from(exit::UNKNOWN);
-        }
-        Err(error) => {
-            eprintln!("systole: {error}");
-            let none = matches!(error, client::ClientError::NoDaemon { .. });
-            return ExitCode::from(if none { exit::NO_DAEMON } else { exit::UNKNOWN });
-        }
+    let compared = match Client::of(paths).ask(Compare) {
+        Ok(compared) => compared,
+        Err(error @ ClientError::NoDaemon { .. }) => return output::fail(exit::NO_DAEMON, error),
+        Err(error) => return output::fail(exit::UNKNOWN, error),
     };
     let nodes = differences(&compared);
     let text = if arguments.json { json(&compared, &nodes) } else { page(&compared, &nodes) };

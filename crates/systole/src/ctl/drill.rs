@@ -3,23 +3,20 @@
 
 mod steps;
 
-use super::client;
+use super::client::{Client, Explain};
 use super::status::Seen;
 use crate::exit;
 use crate::hands::drill::Book;
 use crate::hands::notices;
 use crate::paths::Paths;
-use crate::protocol::{Reply, meant};
-use crate::text::clean;
+use crate::protocol::meant;
 use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
-use std::time::Duration;
 use steps::{Drill, Step};
 use systole_core::status::GroupStatus;
-use systole_core::{Answer, ClaimState, NodeName, NodeState};
+use systole_core::{ClaimState, NodeName, NodeState};
 
-const WITHIN: Duration = Duration::from_secs(5);
 /// Whatever has moved so lately may move again.
 const SETTLED_MS: u64 = 10_000;
 
@@ -94,11 +91,7 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8, Failure> {
 }
 
 fn look(paths: &Paths) -> Result<Seen, Failure> {
-    let told = client::explain(paths, false, WITHIN).map_err(|error| (exit::NO_DAEMON, error.to_string()))?;
-    Seen::of(told).map_err(|reply| match reply {
-        Reply { answer: Answer::Refused { why }, .. } => (exit::NO_DAEMON, clean(&why, 1000)),
-        _ => (exit::NO_DAEMON, "the daemon answered another question".to_owned()),
-    })
+    Client::of(paths).ask(Explain { level: false }).map_err(|error| (exit::NO_DAEMON, error.to_string()))
 }
 
 fn owners(seen: &Seen) -> Vec<(String, Vec<NodeName>)> {

@@ -5,11 +5,11 @@ mod order;
 #[cfg(test)]
 mod tests;
 
-use super::client;
+use super::client::{Client, ClientError, History};
 use super::output;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::{Reply, StoryOf, Told, Want};
+use crate::protocol::StoryOf;
 use crate::text::clean;
 use clap::Args;
 use order::Line;
@@ -17,12 +17,9 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
-use std::time::Duration;
-use systole_core::{Answer, NodeName};
+use systole_core::NodeName;
 use systole_sys::localtime::local_time;
 
-/// A node that does not answer takes some seconds.
-const WITHIN: Duration = Duration::from_secs(60);
 /// A smaller difference of two clocks shows nowhere.
 const SAME_CLOCK_MS: u64 = 1000;
 
@@ -41,31 +38,16 @@ type Stories = BTreeMap<NodeName, StoryOf>;
 
 /// `systole history`
 pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
-    let stories = match client::want(paths, Want::History, WITHIN) {
-        Ok(Told { history: Some(stories), .. }) => stories,
-        Ok(Told { reply: Reply { answer: Answer::Refused { why }, .. }, .. }) => {
-            let why = match clean(&why, 1000) {
-                old if old.starts_with("the request is not understood") => {
-                    "the daemon that runs here is of an earlier version, which keeps no history: systole restart"
-                        .to_owned()
-                }
-                why => format!("refused: {why}"),
-            };
-            return failed(&why, exit::REFUSED);
-        }
-        Ok(_) => return failed("the daemon answered another question", exit::REFUSED),
-        Err(error) => return failed(&error.to_string(), exit::NO_DAEMON),
+    let stories = match Client::of(paths).ask(History) {
+        Ok(stories) => stories,
+        Err(error @ (ClientError::Refused(_) | ClientError::Outdated)) => return output::fail(exit::REFUSED, error),
+        Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
     let mut lines = order::of(&stories);
     let most = usize::try_from(arguments.last).unwrap_or(usize::MAX);
     lines.drain(..lines.len().saturating_sub(most));
     let text = if arguments.json { object(&stories, &lines) } else { page(&stories, &lines) };
     output::tell(&text, 0)
-}
-
-fn failed(why: &str, code: u8) -> ExitCode {
-    eprintln!("systole: {why}");
-    ExitCode::from(code)
 }
 
 fn page(stories: &Stories, lines: &[Line<'_>]) -> String {

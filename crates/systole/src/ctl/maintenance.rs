@@ -1,18 +1,19 @@
 //! `systole maintenance`: on, off, and how it stands.
 //! Not here: what is left alone meanwhile, and when it is refused (systole-core).
 
-use super::ask::outcome;
+use super::ask::report;
 use super::client;
+use super::client::{Client, Look};
+use super::output::fail;
 use crate::exit;
 use crate::paths::Paths;
-use crate::text::clean;
 use crate::time::{clock, span};
 use crate::verdict::maintenance::sentence;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
+use systole_core::Ask;
 use systole_core::status::MaintenanceStatus;
-use systole_core::{Answer, Ask, Status};
 use systole_sys::wait::wall_ms;
 
 /// The other nodes have two seconds to confirm it.
@@ -52,45 +53,27 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
             act(Ask::Maintain { groups: groups.clone(), for_ms, why }, paths)
         }
         Some(Word::Off) if more => {
-            failed(exit::REFUSED, "refused: there is one maintenance, and `off` ends all of it; it takes nothing more")
+            fail(exit::REFUSED, "refused: there is one maintenance, and `off` ends all of it; it takes nothing more")
         }
         Some(Word::Off) => act(Ask::EndMaintenance, paths),
-        None if more => failed(exit::REFUSED, "refused: to begin one, say: systole maintenance on"),
-        None => match look(paths) {
-            Ok(status) => {
-                println!("{}", told(status.maintenance.as_ref()));
-                ExitCode::SUCCESS
-            }
-            Err((code, why)) => failed(code, &why),
+        None if more => fail(exit::REFUSED, "refused: to begin one, say: systole maintenance on"),
+        None => match Client::of(paths).ask(Look) {
+            Ok(seen) => report(Ok(told(seen.status.maintenance.as_ref()))),
+            Err(error) => fail(exit::NO_DAEMON, error),
         },
     }
 }
 
 fn act(ask: Ask, paths: &Paths) -> ExitCode {
-    let begins = matches!(ask, Ask::Maintain { .. });
-    let (code, said) = outcome(client::ask(paths, ask, WITHIN).map(|reply| reply.answer));
-    if code != 0 {
-        return failed(code, &said);
+    let (client, begins) = (Client::of(paths).within(WITHIN), matches!(ask, Ask::Maintain { .. }));
+    match client.ask(ask) {
+        Ok(said) => println!("{said}"),
+        failed => return report(failed),
     }
-    println!("{said}");
-    if let Some(maintenance) = look(paths).ok().and_then(|status| status.maintenance).filter(|_| begins) {
+    if begins && let Some(maintenance) = client.ask(Look).ok().and_then(|seen| seen.status.maintenance) {
         println!("it ends by itself at {}", clock(wall_ms(), maintenance.left_ms));
     }
     ExitCode::SUCCESS
-}
-
-fn failed(code: u8, why: &str) -> ExitCode {
-    eprintln!("systole: {why}");
-    ExitCode::from(code)
-}
-
-fn look(paths: &Paths) -> Result<Box<Status>, (u8, String)> {
-    match client::ask(paths, Ask::Status, WITHIN).map(|reply| reply.answer) {
-        Ok(Answer::Status(status)) => Ok(status),
-        Ok(Answer::Refused { why }) => Err((exit::NO_DAEMON, clean(&why, 4096))),
-        Ok(Answer::Done { .. }) => Err((exit::REFUSED, "the daemon answered another question".into())),
-        Err(error) => Err((exit::NO_DAEMON, error.to_string())),
-    }
 }
 
 /// How it stands.

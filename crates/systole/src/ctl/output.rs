@@ -4,7 +4,7 @@
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
-/// The answer could not be written: whoever reads the file that it was meant for must not take an empty one for good news.
+/// The answer could not be written: an empty file must not pass for good news.
 const UNWRITTEN: u8 = 74;
 
 /// Writes it to standard output. `code`: the exit status, from which a closed pipe (`| head`) takes nothing.
@@ -17,4 +17,10 @@ pub fn tell(text: &str, code: u8) -> ExitCode {
         }
         _ => ExitCode::from(code),
     }
+}
+
+/// Says on standard error why the command has failed.
+pub fn fail(code: u8, why: impl std::fmt::Display) -> ExitCode {
+    eprintln!("systole: {why}");
+    ExitCode::from(code)
 }

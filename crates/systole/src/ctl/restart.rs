@@ -1,26 +1,25 @@
 //! `systole restart` and `reload`: the daemon ends, all that it holds runs on, and the next one reads the files as they are.
 //! Not here: what differs (changes.rs), what the other nodes are told (systole-core), what is done about it (hands).
 
-use super::ask::outcome;
-use super::changes;
-use super::client;
+use super::ask::report;
+use super::client::{Client, Look, ReadKeys};
 use super::directories;
+use super::{changes, output};
 use crate::exit;
 use crate::machine::running;
 use crate::paths::Paths;
-use crate::protocol::Want;
 use clap::Args;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, ClaimState, NodeName, Status};
+use systole_core::status::NodeStatus;
+use systole_core::{Ask, ClaimState, NodeName, Status};
 
 /// The file of the keys, which a running daemon reads anew.
 const KEYS: &str = "authkeys";
 /// The daemon answers within two seconds, and ends within ten more.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(5);
 const GONE_WITHIN: Duration = Duration::from_secs(12);
-/// So long the other nodes wait for it, where nothing else was asked for.
+/// How long the other nodes wait for it by default.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 /// A few beats, also slow ones. Before the others have heard the next daemon they refuse to restart theirs.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
@@ -61,10 +60,8 @@ impl Change {
     fn of(paths: &Paths, only_say: bool) -> Result<Change, ExitCode> {
         let now = directories::of_daemon(paths.clone());
         // Where nobody runs, or may be asked, that matters more than any file.
-        if let (false, Err(error)) = (only_say, client::reach(&now, ANSWERS_WITHIN)) {
-            let (code, said) = outcome(Err(error));
-            eprintln!("systole: {said}");
-            return Err(ExitCode::from(code));
+        if let (false, Err(error)) = (only_say, Client::of(&now).reach()) {
+            return Err(report(Err(error)));
         }
         if !running::pid(&now.run_dir).is_some_and(running::by_unit) {
             return Ok(Change { next: now.clone(), now });
@@ -121,7 +118,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if keys_alone {
-        return read_keys(&now);
+        return report(Client::of(&now).ask(ReadKeys));
     }
     if work.interrupts && !arguments.restart {
         return refused(
@@ -135,43 +132,28 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
     code
 }
 
-fn read_keys(paths: &Paths) -> ExitCode {
-    let (code, said) = outcome(client::want(paths, Want::Keys, GONE_WITHIN).map(|told| told.reply.answer));
-    if code == 0 {
-        println!("{said}");
-    } else {
-        eprintln!("systole: {said}");
-    }
-    ExitCode::from(code)
-}
-
-/// Whoever changes files on one machine forgets another one.
+/// People who change files on one machine forget the other one.
 fn name_others(paths: &Paths) {
-    let Ok(Answer::Status(status)) = client::ask(paths, Ask::Status, ANSWERS_WITHIN).map(|reply| reply.answer) else {
-        return;
-    };
-    for node in status.nodes.iter().filter(|node| node.same_configuration == Some(false)) {
+    for node in nodes(paths).filter(|node| node.same_configuration == Some(false)) {
         println!("{0} still runs by other files: copy them there, then on {0}: systole reload", node.name);
     }
 }
 
 fn refused(why: &str) -> ExitCode {
-    eprintln!("systole: {why}");
-    ExitCode::from(exit::REFUSED)
+    output::fail(exit::REFUSED, why)
 }
 
 fn renew(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
     let by_unit = running::pid(&paths.run_dir).is_some_and(running::by_unit);
     let others = hearing(paths);
     let ask = Ask::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
-    let (code, said) = outcome(client::ask(paths, ask, ANSWERS_WITHIN).map(|reply| reply.answer));
-    if code != 0 {
-        eprintln!("systole: {said}");
-        return ExitCode::from(code);
-    }
+    let said = match Client::of(paths).ask(ask) {
+        Ok(said) => said,
+        failed => return report(failed),
+    };
     // Where systemd does that, nobody has to be told to.
     println!("{}", said.strip_suffix(": start it again before that").filter(|_| by_unit).unwrap_or(&said));
-    // Whoever starts it by the next line of a script shall not find this one still there.
+    // The next line of a script may start a daemon, and must not find this one still there.
     comes(GONE_WITHIN, || !heart_lives(paths));
     if !by_unit || !wait {
         return ExitCode::SUCCESS;
@@ -189,19 +171,18 @@ fn renew(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
 
 /// The other nodes that hear the daemon of this one.
 fn hearing(paths: &Paths) -> Vec<NodeName> {
-    match client::ask(paths, Ask::Status, ANSWERS_WITHIN).map(|reply| reply.answer) {
-        Ok(Answer::Status(status)) => {
-            status.nodes.into_iter().filter(|node| node.hears_us == Some(true)).map(|node| node.name).collect()
-        }
-        _ => Vec::new(),
-    }
+    nodes(paths).filter(|node| node.hears_us == Some(true)).map(|node| node.name).collect()
+}
+
+/// None while no daemon answers.
+fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
+    Client::of(paths).ask(Look).into_iter().flat_map(|seen| seen.status.nodes)
 }
 
 /// The next daemon answers, and knows of each group whether it runs here.
 fn looks_after_all(paths: &Paths) -> bool {
-    let told = client::ask(paths, Ask::Status, ANSWERS_WITHIN).map(|reply| reply.answer);
     let looked = |status: &Status| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
-    matches!(told, Ok(Answer::Status(status)) if status.hands && looked(&status))
+    Client::of(paths).ask(Look).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
 }
 
 fn comes(within: Duration, condition: impl Fn() -> bool) -> bool {

@@ -7,12 +7,10 @@ mod seen;
 #[cfg(test)]
 mod tests;
 
-use super::client::{self, ClientError};
+use super::client::{Client, Look};
 use super::output;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::Reply;
-use crate::text::clean;
 use crate::verdict::worst;
 use clap::Args;
 pub use leisure::run as derive_level;
@@ -20,11 +18,6 @@ pub use page::limit_words;
 pub use seen::Seen;
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use std::time::Duration;
-use systole_core::{Answer, Ask};
-
-/// Hands gives up on heart after 2 s; this covers hands itself.
-const WITHIN: Duration = Duration::from_secs(5);
 
 /// What `status` takes.
 #[derive(Debug, Clone, Args)]
@@ -36,10 +29,9 @@ pub struct StatusArgs {
 
 /// `systole status`
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
-    let seen = match client::ask_all(paths, Ask::Status, WITHIN).map(Seen::of) {
-        Ok(Ok(seen)) => seen,
-        Ok(Err(reply)) => return no_status(arguments, Ok(reply)),
-        Err(error) => return no_status(arguments, Err(error)),
+    let seen = match Client::of(paths).ask(Look) {
+        Ok(seen) => seen,
+        Err(error) => return no_status(arguments, &error.to_string()),
     };
     let troubles = seen.troubles();
     let level = leisure::level(&seen.status, &seen.found.fixed, paths);
@@ -57,12 +49,7 @@ pub fn for_people(seen: &Seen, colour: bool) -> String {
     page::page(&seen.status, seen.age_ms, &seen.troubles(), seen.protection.as_ref(), colour)
 }
 
-fn no_status(arguments: &StatusArgs, got: Result<Reply, ClientError>) -> ExitCode {
-    let why = match got {
-        Ok(Reply { answer: Answer::Refused { why }, .. }) => clean(&why, 4096),
-        Ok(_) => "the daemon answered another question".to_owned(),
-        Err(error) => error.to_string(),
-    };
+fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {
     if arguments.json {
         println!("{}", serde_json::json!({ "verdict": "no daemon", "exit": exit::NO_DAEMON, "why": why }));
     } else {

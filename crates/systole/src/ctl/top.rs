@@ -1,19 +1,16 @@
 //! `systole top`: the page of `status`, drawn again every second on the terminal.
 //! Not here: what the page shows (status).
 
-use super::client;
-use super::status::{self, Seen};
+use super::client::{Client, Look};
+use super::status;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::Reply;
-use crate::text::clean;
 use clap::Args;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use std::io::{IsTerminal, Read, Write, stdin, stdout};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{Answer, Ask};
 
 /// Hands gives up on heart after 2 s.
 const WITHIN: Duration = Duration::from_secs(3);
@@ -55,14 +52,7 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
 
 /// What is known now. A daemon that does not answer may be there again in the next moment.
 fn picture(paths: &Paths) -> String {
-    let told = client::ask_all(paths, Ask::Status, WITHIN).map_err(|error| error.to_string());
-    let seen = told.and_then(|told| {
-        Seen::of(told).map_err(|reply| match reply {
-            Reply { answer: Answer::Refused { why }, .. } => clean(&why, 1000),
-            _ => "the daemon answered another question".to_owned(),
-        })
-    });
-    match seen {
+    match Client::of(paths).within(WITHIN).ask(Look) {
         Ok(seen) => status::for_people(&seen, status::colour()),
         Err(why) => format!("systole: {why}\n"),
     }

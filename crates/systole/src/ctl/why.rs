@@ -5,23 +5,20 @@ mod telling;
 #[cfg(test)]
 mod tests;
 
-use super::client;
+use super::client::{Client, Explain};
 use super::output;
+use super::status::Seen;
 use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::decision::{Mark, OfGroup, Record};
-use crate::protocol::{Reply, Service, Told, meant};
+use crate::protocol::{Service, meant};
 use crate::text::clean;
 use crate::verdict::maintenance::sentence;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
-use std::time::Duration;
+use systole_core::Status;
 use systole_core::status::GroupStatus;
-use systole_core::{Answer, Status};
-
-/// As for `status`: hands gives up on heart after 2 s.
-const WITHIN: Duration = Duration::from_secs(5);
 
 /// What `why` takes.
 #[derive(Debug, Clone, Args)]
@@ -35,13 +32,9 @@ pub struct WhyArgs {
 
 /// `systole why`
 pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
-    let (status, age_ms, decisions, services, called) = match client::explain(paths, false, WITHIN) {
-        Ok(Told { reply: Reply { age_ms, answer: Answer::Status(status) }, decisions, found, called, .. }) => {
-            (status, age_ms, decisions.unwrap_or_default(), found.services, called)
-        }
-        Ok(Told { reply: Reply { answer: Answer::Refused { why }, .. }, .. }) => return failed(&clean(&why, 4096)),
-        Ok(_) => return failed("the daemon answered another question"),
-        Err(error) => return failed(&error.to_string()),
+    let Seen { status, age_ms, decisions, found, called, .. } = match Client::of(paths).ask(Explain { level: false }) {
+        Ok(seen) => seen,
+        Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
     let named = arguments.group.as_deref().map(|word| meant(word, &keys, &called));
@@ -61,14 +54,9 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
         let whole = json!({ "node": status.node, "age_ms": age_ms, "groups": all });
         serde_json::to_string_pretty(&whole).unwrap_or_default() + "\n"
     } else {
-        page(&status, age_ms, &groups, &services)
+        page(&status, age_ms, &groups, &found.services)
     };
     output::tell(&text, 0)
-}
-
-fn failed(why: &str) -> ExitCode {
-    eprintln!("systole: {why}");
-    ExitCode::from(exit::NO_DAEMON)
 }
 
 fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)], services: &[Service]) -> String {

@@ -24,36 +24,20 @@ use systole_core::{Answer, Ask, GroupId, NodeName};
 /// Longest request line, in bytes.
 pub const REQUEST_MAX: usize = 64 * 1024;
 
-/// One line to the socket.
+/// How the refusal of an unknown request begins, in all versions.
+pub const NOT_UNDERSTOOD: &str = "the request is not understood";
+
+/// One line to the socket: `{"ask":"status"}`, `{"want":"history"}`, `{"explain":true,"level":true}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
-    pub ask: Ask,
-}
-
-/// The other line to the socket: the configurations of all nodes, from hands itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Compare {
-    pub compare: bool,
-}
-
-/// A status with the last decisions about each group beside it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Explain {
-    pub explain: bool,
-    /// The protection level, too.
+    #[serde(flatten)]
+    pub wanted: Wanted,
+    /// A status shall come with the protection level.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub level: bool,
 }
 
-/// Something else that hands itself answers: `{"want":"history"}`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Wish {
-    pub want: Want,
-}
-
+/// What hands answers without heart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Want {
@@ -65,16 +49,17 @@ pub enum Want {
     Keys,
 }
 
-/// What a line to the socket wants.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The two flags are always true: released versions spell these requests that way.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Wanted {
-    /// Of heart.
+    /// Heart answers it.
     Ask(Ask),
-    Compare,
     Want(Want),
-    Explain {
-        level: bool,
-    },
+    /// The configurations of all nodes.
+    Compare(bool),
+    /// A status, with the last decisions about each group.
+    Explain(bool),
 }
 
 /// One line back.
@@ -289,20 +274,8 @@ impl StoryOf {
 ///
 /// # Errors
 /// The reply to a line that asks nothing.
-pub fn understand(line: &[u8]) -> Result<Wanted, Reply> {
-    if let Ok(Compare { compare: true }) = serde_json::from_slice(line) {
-        return Ok(Wanted::Compare);
-    }
-    if let Ok(Wish { want }) = serde_json::from_slice(line) {
-        return Ok(Wanted::Want(want));
-    }
-    if let Ok(Explain { explain: true, level }) = serde_json::from_slice(line) {
-        return Ok(Wanted::Explain { level });
-    }
-    match serde_json::from_slice::<Question>(line) {
-        Ok(question) => Ok(Wanted::Ask(question.ask)),
-        Err(error) => Err(refused(format!("the request is not understood: {error}"))),
-    }
+pub fn understand(line: &[u8]) -> Result<Question, Reply> {
+    serde_json::from_slice(line).map_err(|error| refused(format!("{NOT_UNDERSTOOD}: {error}")))
 }
 
 /// A refusal that no heart was asked for.

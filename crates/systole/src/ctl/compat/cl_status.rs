@@ -7,7 +7,8 @@ mod parameter;
 #[cfg(test)]
 mod tests;
 
-use super::{NoStatus, log_line};
+use super::log_line;
+use crate::ctl::client::ClientError;
 use std::io::Write;
 use std::process::ExitCode;
 use systole_core::Status;
@@ -155,7 +156,7 @@ pub fn main() -> ExitCode {
 /// The answer to a command line; `ask` is called at most once, `ha_cf` gives the text of that file.
 fn said(
     words: &[String],
-    ask: impl FnOnce() -> Result<Status, NoStatus>,
+    ask: impl FnOnce() -> Result<Status, ClientError>,
     ha_cf: impl FnOnce() -> Result<String, String>,
 ) -> Said {
     let Some((first, rest)) = words.split_first() else { return Said::out(0, USAGE) };
@@ -178,18 +179,18 @@ fn said(
 }
 
 /// No daemon answers.
-fn without(sub: Sub, why: &NoStatus) -> Said {
+fn without(sub: Sub, why: &ClientError) -> Said {
     let reason = format!("REASON: {why}");
     match why {
-        NoStatus::Stopped(_) if sub == Sub::HbStatus => Said::out(NO, "Heartbeat is stopped on this machine.\n"),
-        NoStatus::Stopped(_) => Said::error(NO, format!("Cannot signon with heartbeat\n{reason}")),
-        NoStatus::Late => Said::error(TIMEOUT, format!("Cannot signon with heartbeat\n{reason}")),
-        NoStatus::Forbidden(_) if sub == Sub::HbStatus => {
+        ClientError::NoDaemon { .. } if sub == Sub::HbStatus => {
+            Said::out(NO, "Heartbeat is stopped on this machine.\n")
+        }
+        ClientError::NoDaemon { .. } => Said::error(NO, format!("Cannot signon with heartbeat\n{reason}")),
+        ClientError::Late { .. } => Said::error(TIMEOUT, format!("Cannot signon with heartbeat\n{reason}")),
+        ClientError::Forbidden { .. } if sub == Sub::HbStatus => {
             let out = "Heartbeat is apparently running on this machine, but refuses my connection\n";
             Said { out: out.into(), ..Said::error(OTHER, reason) }
         }
-        NoStatus::Forbidden(_) | NoStatus::Other(_) => {
-            Said::error(OTHER, format!("Cannot signon with heartbeat\n{reason}"))
-        }
+        _ => Said::error(OTHER, format!("Cannot signon with heartbeat\n{reason}")),
     }
 }

@@ -9,17 +9,16 @@ mod moves;
 mod nodes;
 mod respawn;
 
-use crate::ctl::client::{self, ClientError};
+use crate::ctl::client::{Client, ClientError, Look};
 use crate::ctl::directories;
 use crate::paths::{Paths, RUN_DIR, STATE_DIR};
+use crate::verdict::FRESH_MS;
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{Answer, Ask, Status};
+use systole_core::Status;
 
 /// Heartbeat's own limit for every question of `cl_status`.
 const WITHIN: Duration = Duration::from_secs(5);
-/// A status older than this is what hands remembers of a heart that does not answer.
-const FRESH_MS: u64 = 2000;
 
 /// The tool of that name, when it is one of Heartbeat's.
 pub fn by_name(name: &str) -> Option<fn() -> ExitCode> {
@@ -48,32 +47,12 @@ fn arguments() -> Vec<String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// Why there is no status.
-#[derive(Debug, thiserror::Error)]
-enum NoStatus {
-    #[error("{0}")]
-    Stopped(ClientError),
-    #[error("systoled runs, but does not answer within {} s: it is stopped, or the machine stands still", WITHIN.as_secs())]
-    Late,
-    #[error("{0}")]
-    Forbidden(ClientError),
-    #[error("{0}")]
-    Other(String),
-}
-
 /// What the daemon knows now, within five seconds, whatever state it is in.
-fn status(paths: &Paths) -> Result<Status, NoStatus> {
-    match client::ask(paths, Ask::Status, WITHIN) {
-        // A heart that does not answer is no better than a daemon that does not: old news would pass for the present.
-        Ok(reply) if reply.age_ms >= FRESH_MS => Err(NoStatus::Late),
-        Ok(reply) => match reply.answer {
-            Answer::Status(status) => Ok(*status),
-            Answer::Refused { why } => Err(NoStatus::Other(why)),
-            Answer::Done { .. } => Err(NoStatus::Other("the daemon answered another question".into())),
-        },
-        Err(error @ ClientError::NoDaemon { .. }) => Err(NoStatus::Stopped(error)),
-        Err(error @ ClientError::Forbidden { .. }) => Err(NoStatus::Forbidden(error)),
-        Err(ClientError::Late { .. }) => Err(NoStatus::Late),
-        Err(error) => Err(NoStatus::Other(error.to_string())),
+fn status(paths: &Paths) -> Result<Status, ClientError> {
+    match Client::of(paths).within(WITHIN).ask(Look) {
+        Ok(seen) if seen.age_ms < FRESH_MS => Ok(*seen.status),
+        // A silent heart counts as a silent daemon: old news would pass for the present.
+        Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Late { after: WITHIN }),
+        Err(error) => Err(error),
     }
 }

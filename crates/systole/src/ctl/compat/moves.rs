@@ -3,7 +3,7 @@
 
 use super::{log_line, status};
 use crate::ctl::ask::outcome;
-use crate::ctl::client;
+use crate::ctl::client::Client;
 use crate::text::clean;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
     if matches!(ask, Ask::Standby { .. }) {
         println!("{} Going standby [{word}].", log_line::stamp());
     }
-    let (code, said) = outcome(client::ask(&super::paths(), ask, WITHIN).map(|reply| reply.answer));
+    let (code, said) = outcome(Client::of(&super::paths()).within(WITHIN).ask(ask));
     if code == 0 {
         println!("{said}")
     } else {

@@ -1,20 +1,17 @@
 //! The steps of a drill, each with its way back written down before it is taken.
 //! Not here: whether a drill may begin.
 
-use crate::ctl::client::{self, ClientError};
+use crate::ctl::client::{Client, ClientError, TestNotices};
 use crate::hands::drill::{Book, WayBack};
 use crate::paths::Paths;
-use crate::protocol::Want;
 use crate::text::clean;
 use std::fmt;
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, NodeName};
+use systole_core::{Ask, NodeName};
 use systole_sys::signals::{Signal, Signals};
 
 /// A data base may take minutes to start; who waits sees what it is about.
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);
-/// The receivers have half a minute each, all at once.
-const HEARD_WITHIN: Duration = Duration::from_secs(45);
 /// The way back is tried for so long, also while the daemon is being started again.
 const BACK_WITHIN: Duration = Duration::from_secs(180);
 const AGAIN: Duration = Duration::from_secs(2);
@@ -56,14 +53,13 @@ impl Drill<'_> {
 
     /// Sends a test notice; true when everybody got it.
     pub fn notices(&self) -> bool {
-        let told = match client::want(self.paths, Want::Notices, HEARD_WITHIN) {
-            Ok(told) => told.notified,
+        let told = match Client::of(self.paths).ask(TestNotices) {
+            Ok(told) => told,
             Err(error) => {
                 println!("the notices could not be tried: {error}");
                 return false;
             }
         };
-        let told = told.unwrap_or_default();
         if told.is_empty() {
             println!("nobody is told when something happens: write into ha.cf #@ notify ADDRESS");
         }
@@ -120,10 +116,9 @@ impl Drill<'_> {
 
     fn ask(&self, group: &str, node: &NodeName, within: Duration) -> Result<(), String> {
         let ask = Ask::Move { group: group.to_owned(), node: node.clone() };
-        match client::ask(self.paths, ask, within).map(|reply| reply.answer) {
-            Ok(Answer::Done { .. }) => Ok(()),
-            Ok(Answer::Refused { why }) => Err(clean(&why, 1000)),
-            Ok(Answer::Status(_)) => Err("the daemon answered another question".to_owned()),
+        match Client::of(self.paths).within(within).ask(ask) {
+            Ok(_) => Ok(()),
+            Err(ClientError::Refused(why)) => Err(why),
             Err(ClientError::NoDaemon { .. }) => Err("no daemon answers on this node".to_owned()),
             Err(error) => Err(error.to_string()),
         }

@@ -2,7 +2,7 @@
 //! minute, and the question to `status` is mostly another one. A process of its own derives it, the next `status` knows it.
 //! Not here: deriving and keeping it (rehearse/level).
 
-use crate::ctl::client;
+use crate::ctl::client::{Client, Explain, Look};
 use crate::ctl::rehearse::level::{self, Reached};
 use crate::paths::Paths;
 use crate::protocol::{Fixed, ProtectionLevel};
@@ -11,7 +11,7 @@ use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, Status};
+use systole_core::Status;
 
 /// So long `status` waits for a level that nobody has derived yet: enough with the times of the tutorial.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub fn level(status: &Status, fixed: &[Fixed], paths: &Paths) -> Reached {
         Ok(None | Some(false)) => known(),
         // Only root can keep it, as the daemon does that derives it for this question; the next `status` knows it.
         Ok(Some(true)) if !rustix::process::geteuid().is_root() => {
-            let _ = client::explain(paths, true, super::WITHIN);
+            let _ = Client::of(paths).ask(Explain { level: true });
             known()
         }
         // It is there; or it could not be kept, and has to be derived by whoever asks.
@@ -69,10 +69,8 @@ pub fn run(paths: &Paths) -> ExitCode {
     }
     // Without that somebody else has to wait for a processor, and a list of processes says "exe"; nothing worse.
     let _ = (rustix::process::nice(10), rustix::thread::set_name(c"systole level"));
-    if let Ok(told) = client::ask_all(paths, Ask::Status, super::WITHIN)
-        && let Answer::Status(status) = &told.reply.answer
-    {
-        let reached = level::in_force(status, &told.found.fixed, paths);
+    if let Ok(seen) = Client::of(paths).ask(Look) {
+        let reached = level::in_force(&seen.status, &seen.found.fixed, paths);
         if let Some(derived) = reached.derived() {
             let level = ProtectionLevel { number: derived.in_force(), text: reached.line() };
             // Who asked by `status` reads the file instead, and listens to nothing.

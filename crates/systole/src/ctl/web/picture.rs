@@ -1,15 +1,14 @@
 //! What the daemon says of this moment, asked by this process, and the last events in it.
 //! Not here: its forms (answer, metrics), who asks.
 
-use crate::ctl::client::{self, ClientError};
+use crate::ctl::client::{Client, ClientError, Explain};
 use crate::ctl::status::Seen;
 use crate::paths::Paths;
 use crate::protocol::decision::{OfGroup, Record};
-use crate::text::clean;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use systole_core::{Answer, GroupId};
+use systole_core::GroupId;
 
 /// No picture is worth a longer wait: who asked is told that the daemon does not answer.
 const WITHIN: Duration = Duration::from_secs(1);
@@ -30,17 +29,11 @@ struct Event<'a> {
 /// # Errors
 /// Why there is no answer, or none that is of this moment.
 pub fn ask(paths: &Paths) -> Result<Seen, String> {
-    let told = client::explain(paths, true, WITHIN).map_err(|error| match error {
-        ClientError::Late { .. } => "the daemon does not answer".to_owned(),
-        other => other.to_string(),
-    })?;
-    match Seen::of(told) {
+    match Client::of(paths).within(WITHIN).ask(Explain { level: true }) {
         Ok(seen) if seen.age_ms == 0 => Ok(seen),
         Ok(_) => Err("heart, the part of systoled that decides, does not answer".into()),
-        Err(reply) => Err(match reply.answer {
-            Answer::Refused { why } => clean(&why, 1000),
-            _ => "the daemon answered another question".into(),
-        }),
+        Err(ClientError::Late { .. }) => Err("the daemon does not answer".into()),
+        Err(error) => Err(error.to_string()),
     }
 }
 

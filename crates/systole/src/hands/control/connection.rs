@@ -5,7 +5,7 @@ use super::Beside;
 use crate::hands::asks::{Known, Request};
 use crate::hands::level::Leveller;
 use crate::protocol::decision::OfGroup;
-use crate::protocol::{REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
+use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
 use std::io;
 use std::time::Duration;
 use systole_core::{Answer, Ask};
@@ -95,80 +95,65 @@ pub async fn serve(stream: UnixStream, desk: Desk) -> io::Result<()> {
             Ok(None) => return Ok(()),
             Err(error) => {
                 let why = format!("a request is one line of at most {REQUEST_MAX} bytes: {error}");
-                return say(&mut writing, refused(why), &desk).await;
+                return write(&mut writing, &Told::alone(refused(why)), &desk).await;
             }
         };
-        match understand(&line) {
-            Err(reply) => say(&mut writing, reply, &desk).await?,
-            Ok(Wanted::Compare) => compare(&mut writing, &peer, &desk).await?,
-            Ok(Wanted::Want(want)) => write(&mut writing, &wanted(want, &peer, &desk).await, &desk).await?,
-            Ok(Wanted::Explain { level }) => {
-                let Some(reply) = reply(Ask::Status, &peer, &desk, &writing).await else { return Ok(()) };
-                let mut decisions = desk.beside.decisions.as_ref().map(|decisions| decisions.all());
-                if !may_act(&peer) {
-                    decisions.iter_mut().flatten().for_each(OfGroup::hide_arguments);
-                }
-                let level = desk.beside.level.as_ref().filter(|_| level).and_then(Leveller::known);
-                let (called, names) = (desk.beside.called.as_ref().clone(), desk.beside.names.as_ref().clone());
-                write(&mut writing, &Told { decisions, level, called, names, ..desk.told(reply) }, &desk).await?;
-            }
-            Ok(Wanted::Ask(ask)) => {
-                let reply = match desk.meant(ask) {
-                    Ok(ask) => reply(ask, &peer, &desk, &writing).await,
-                    Err(why) => Some(refused(why)),
-                };
-                let Some(reply) = reply else { return Ok(()) };
-                say(&mut writing, reply, &desk).await?;
-            }
-        }
+        let told = match understand(&line) {
+            Ok(question) => answer(question, &peer, &desk, &writing).await,
+            Err(reply) => Some(Told::alone(reply)),
+        };
+        let Some(told) = told else { return Ok(()) };
+        write(&mut writing, &told, &desk).await?;
     }
 }
 
-/// Who reaches this point was let in by the mode of the socket: root, the daemon's own user, or a reader.
+/// The mode of the socket has let the client in. It is root, the daemon's own user, or a reader.
 fn may_act(peer: &UCred) -> bool {
     peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw()
 }
 
-/// The lines of all nodes. Groups have words in their lines that not every reader should see.
-async fn compare(writing: &mut OwnedWriteHalf, peer: &UCred, desk: &Desk) -> io::Result<()> {
-    let compared = match &desk.beside.comparing {
-        Some(comparing) if may_act(peer) => comparing.ask_all().await,
-        _ => {
-            let why = format!("user {} may read the status; to compare the files, be root (sudo)", peer.uid());
-            return say(writing, refused(why), desk).await;
-        }
-    };
-    let reply = Reply { age_ms: 0, answer: Answer::Done { said: "compared".into() } };
-    write(writing, &Told { compared: Some(compared), ..Told::alone(reply) }, desk).await
-}
-
-/// What hands has without heart.
-async fn wanted(want: Want, peer: &UCred, desk: &Desk) -> Told {
+/// `None` when the client went away before the answer came.
+async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWriteHalf) -> Option<Told> {
     let done = |said: &str| Told::alone(Reply { age_ms: 0, answer: Answer::Done { said: said.into() } });
+    let refuse = |why| Told::alone(refused(why));
+    let be_root = |to| refuse(format!("user {} may read the status; {to}, be root (sudo)", peer.uid()));
     let beside = &desk.beside;
-    match (want, &beside.comparing, &beside.ways, &beside.proves) {
-        (Want::History, Some(comparing), ..) => Told { history: Some(comparing.histories().await), ..done("told") },
-        (Want::Notices, _, Some(ways), _) if may_act(peer) => {
-            Told { notified: Some(ways.test().await), ..done("tried") }
+    Some(match question.wanted {
+        Wanted::Ask(Ask::Status) => desk.told(reply(Ask::Status, peer, desk, client).await?),
+        Wanted::Explain(_) => {
+            let told = desk.told(reply(Ask::Status, peer, desk, client).await?);
+            let mut decisions = beside.decisions.as_ref().map(|decisions| decisions.all());
+            if !may_act(peer) {
+                decisions.iter_mut().flatten().for_each(OfGroup::hide_arguments);
+            }
+            let level = beside.level.as_ref().filter(|_| question.level).and_then(Leveller::known);
+            let (called, names) = (beside.called.as_ref().clone(), beside.names.as_ref().clone());
+            Told { decisions, level, called, names, ..told }
         }
-        (Want::Keys, .., Some(proves)) if may_act(peer) => {
-            let page = async { beside.page.as_ref()?.settle().await.err() };
-            match (proves.read_anew().await, page.await) {
-                (Ok(said), None) => done(&said),
-                (Ok(said), Some(why)) => done(&format!("{said}; the page for browsers is not served: {why}")),
-                (Err(why), _) => Told::alone(refused(why)),
+        Wanted::Want(Want::History) => {
+            Told { history: Some(beside.comparing.as_ref()?.histories().await), ..done("told") }
+        }
+        // Lines of haresources may hold secrets.
+        Wanted::Compare(_) if !may_act(peer) => be_root("to compare the files"),
+        _ if !may_act(peer) => be_root("to act"),
+        Wanted::Compare(_) => Told { compared: Some(beside.comparing.as_ref()?.ask_all().await), ..done("compared") },
+        Wanted::Want(Want::Notices) => Told { notified: Some(beside.ways.as_ref()?.test().await), ..done("tried") },
+        Wanted::Want(Want::Keys) => {
+            match (beside.proves.as_ref()?.read_anew().await, beside.page.as_ref()?.settle().await) {
+                (Ok(said), Ok(_)) => done(&said),
+                (Ok(said), Err(why)) => done(&format!("{said}; the page for browsers is not served: {why}")),
+                (Err(why), _) => refuse(why),
             }
         }
-        _ => Told::alone(refused(format!("user {} may read the status; for this, be root (sudo)", peer.uid()))),
-    }
+        Wanted::Ask(ask) => match desk.meant(ask) {
+            Ok(ask) => Told::alone(reply(ask, peer, desk, client).await?),
+            Err(why) => refuse(why),
+        },
+    })
 }
 
 /// The answer of heart; `None` when the client went away before it came.
 async fn reply(ask: Ask, peer: &UCred, desk: &Desk, client: &OwnedWriteHalf) -> Option<Reply> {
-    if ask != Ask::Status && !may_act(peer) {
-        let why = format!("user {} may read the status; to act, be root (sudo)", peer.uid());
-        return Some(refused(why));
-    }
     let pid = peer.pid().map_or_else(String::new, |pid| format!(", process {pid}"));
     let who = format!("user {}{pid}", peer.uid());
     let status = ask == Ask::Status;
@@ -187,7 +172,7 @@ async fn status_within(answer: oneshot::Receiver<Answer>, desk: &Desk) -> Reply 
                 let age_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
                 Reply { age_ms, answer: Answer::Status(status.clone()) }
             }
-            // Not age 0: who asked can tell this silence from a refusal that heart gave.
+            // Not age 0: the client can tell this silence from a refusal that heart gave.
             None => {
                 let why = "heart, the part of systoled that decides, does not answer; see its log".into();
                 Reply { age_ms: u64::try_from(STATUS_WITHIN.as_millis()).unwrap_or(u64::MAX), ..refused(why) }
@@ -209,10 +194,6 @@ async fn done(mut answer: oneshot::Receiver<Answer>, client: &OwnedWriteHalf) ->
             Err(_) => {}
         }
     }
-}
-
-async fn say(writing: &mut OwnedWriteHalf, reply: Reply, desk: &Desk) -> io::Result<()> {
-    write(writing, &desk.told(reply), desk).await
 }
 
 async fn write(writing: &mut OwnedWriteHalf, told: &Told, desk: &Desk) -> io::Result<()> {

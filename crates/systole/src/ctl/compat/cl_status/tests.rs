@@ -18,13 +18,13 @@ fn ask(line: &str) -> Said {
     ask_of(samples::status(), line)
 }
 
-fn nobody(line: &str, why: fn() -> NoStatus) -> Said {
+fn nobody(line: &str, why: fn() -> ClientError) -> Said {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
     said(&words, || Err(why()), || Ok(HA_CF.to_owned()))
 }
 
-fn stopped() -> NoStatus {
-    NoStatus::Stopped(ClientError::NoDaemon { socket: "/run/x".into(), error: std::io::ErrorKind::NotFound.into() })
+fn stopped() -> ClientError {
+    ClientError::NoDaemon { socket: "/run/x".into(), error: std::io::ErrorKind::NotFound.into() }
 }
 
 #[test]
@@ -143,8 +143,8 @@ fn without_a_daemon_nothing_is_known() {
     assert_eq!(nobody("foo", stopped).code, 11);
     assert_eq!(nobody("", stopped), Said::out(0, USAGE));
     for line in ["hbstatus", "rscstatus"] {
-        assert_eq!(nobody(line, || NoStatus::Late).code, 12, "{line}");
-        assert_eq!(nobody(line, || NoStatus::Other("too many".into())).code, 13, "{line}");
+        assert_eq!(nobody(line, || ClientError::Late { after: crate::ctl::compat::WITHIN }).code, 12, "{line}");
+        assert_eq!(nobody(line, || ClientError::Refused("too many".into())).code, 13, "{line}");
     }
 }
 
