@@ -1,7 +1,19 @@
 //! Times as people read them.
 //! Not here: reading a time that people wrote.
 
-use systole_sys::localtime::local_time;
+use systole_sys::localtime::{LocalTime, local_time};
+
+const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+
+/// Whole milliseconds.
+pub fn ms(span: std::time::Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// `10.4 s`
+pub fn seconds(ms: u64) -> String {
+    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
+}
 
 /// A span of time in at most two units: `0.4 s`, `2 min 5 s`, `3 d 4 h`.
 pub fn span(ms: u64) -> String {
@@ -11,7 +23,7 @@ pub fn span(ms: u64) -> String {
         _ => format!("{whole} {unit} {part} {lower}"),
     };
     match s {
-        0..10 => format!("{}.{} s", s, ms % 1000 / 100),
+        0..10 => seconds(ms),
         10..60 => format!("{s} s"),
         60..3600 => two(s / 60, "min", s % 60, "s"),
         3600..86_400 => two(s / 3600, "h", s % 3600 / 60, "min"),
@@ -21,9 +33,65 @@ pub fn span(ms: u64) -> String {
 
 /// `14:30`, with the day where it is another one.
 pub fn clock(now_ms: u64, left_ms: u64) -> String {
-    let time = |ms: u64| local_time(i64::try_from(ms / 1000).unwrap_or_default());
     // To the nearest minute.
-    let (now, end) = (time(now_ms), time(now_ms.saturating_add(left_ms).saturating_add(30_000)));
-    let day = if (now.month, now.day) == (end.month, end.day) { "" } else { "tomorrow " };
-    format!("{day}{:02}:{:02}", end.hour, end.minute)
+    let end = Local::at(now_ms.saturating_add(left_ms).saturating_add(30_000));
+    if Local::at(now_ms).date() == end.date() { end.minute() } else { format!("tomorrow {}", end.minute()) }
+}
+
+/// A moment in the time zone of this machine, and its milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub struct Local(LocalTime, u64);
+
+impl Local {
+    /// From milliseconds since 1970.
+    pub fn at(ms: u64) -> Local {
+        Local(local_time(i64::try_from(ms / 1000).unwrap_or_default()), ms % 1000)
+    }
+
+    pub fn date(self) -> String {
+        format!("{:04}-{:02}-{:02}", self.0.year, self.0.month, self.0.day)
+    }
+
+    pub fn minute(self) -> String {
+        format!("{:02}:{:02}", self.0.hour, self.0.minute)
+    }
+
+    pub fn time(self) -> String {
+        format!("{}:{:02}", self.minute(), self.0.second)
+    }
+
+    pub fn tenth(self) -> String {
+        format!("{}.{}", self.time(), self.1 / 100)
+    }
+
+    /// `Nov 22 17:32:54`. Syslog pads a day of one digit with a blank, Heartbeat's tools with a zero.
+    pub fn stamp(self, pad: &str) -> String {
+        format!("{} {}{} {}", self.month(), if self.0.day < 10 { pad } else { "" }, self.0.day, self.time())
+    }
+
+    pub fn rfc3339(self) -> String {
+        format!("{}T{}.{:03}{}", self.date(), self.time(), self.1, self.zone(":"))
+    }
+
+    /// As RFC 5322 wants it.
+    pub fn mail(self) -> String {
+        format!("{} {} {:04} {} {}", self.0.day, self.month(), self.0.year, self.time(), self.zone(""))
+    }
+
+    fn month(self) -> &'static str {
+        MONTHS.get(usize::from(self.0.month.saturating_sub(1))).unwrap_or(&"Jan")
+    }
+
+    fn zone(self, between: &str) -> String {
+        let (sign, minutes) = (if self.0.offset < 0 { '-' } else { '+' }, self.0.offset.unsigned_abs() / 60);
+        format!("{sign}{:02}{between}{:02}", minutes / 60, minutes % 60)
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_spelling_of_a_moment() {
+    let at = Local(LocalTime { year: 2026, month: 11, day: 2, hour: 7, minute: 3, second: 4, offset: -12_600 }, 250);
+    assert_eq!([at.tenth(), at.stamp(" "), at.stamp("0")], ["07:03:04.2", "Nov  2 07:03:04", "Nov 02 07:03:04"]);
+    assert_eq!([at.rfc3339(), at.mail()], ["2026-11-02T07:03:04.250-03:30", "2 Nov 2026 07:03:04 -0330"]);
 }

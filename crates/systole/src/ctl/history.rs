@@ -11,6 +11,7 @@ use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::StoryOf;
 use crate::text::clean;
+use crate::time::Local;
 use clap::Args;
 use order::Line;
 use serde_json::json;
@@ -18,7 +19,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use systole_core::NodeName;
-use systole_sys::localtime::local_time;
 
 /// A smaller difference of two clocks shows nowhere.
 const SAME_CLOCK_MS: u64 = 1000;
@@ -54,14 +54,13 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
     let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
     let (mut text, mut day) = (String::new(), String::new());
     for Line { node, entry, sure } in lines {
-        let time = local_time(i64::try_from(entry.at_ms / 1000).unwrap_or_default());
-        let today = format!("{:04}-{:02}-{:02}", time.year, time.month, time.day);
+        let time = Local::at(entry.at_ms);
+        let (today, clock) = (time.date(), time.tenth());
         if day != today {
             let _ = writeln!(text, "{today}");
             day = today;
         }
         let sign = if *sure { ' ' } else { '~' };
-        let clock = format!("{:02}:{:02}:{:02}.{}", time.hour, time.minute, time.second, entry.at_ms % 1000 / 100);
         let _ = writeln!(text, "{sign} {clock}  {:width$}  {}", node.as_str(), clean(&entry.text, 4000));
     }
     if lines.is_empty() {

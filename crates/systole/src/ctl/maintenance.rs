@@ -2,12 +2,11 @@
 //! Not here: what is left alone meanwhile, and when it is refused (systole-core).
 
 use super::ask::report;
-use super::client;
 use super::client::{Client, Look};
 use super::output::fail;
 use crate::exit;
 use crate::paths::Paths;
-use crate::time::{clock, span};
+use crate::time::{clock, ms, span};
 use crate::verdict::maintenance::sentence;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
@@ -48,7 +47,7 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
     let more = !groups.is_empty() || span.is_some() || why.is_some();
     match what {
         Some(Word::On) => {
-            let for_ms = span.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
+            let for_ms = span.map(ms);
             let why = why.as_deref().unwrap_or_default().trim().to_owned();
             act(Ask::Maintain { groups: groups.clone(), for_ms, why }, paths)
         }

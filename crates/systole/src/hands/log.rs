@@ -22,9 +22,10 @@ use outlet::{Outlet, Warn};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use systole_config::LogTarget;
 use systole_core::Event;
+use systole_sys::wait::wall_ms;
 
 /// Where syslog listens.
 const SYSLOG: &str = "/dev/log";
@@ -72,7 +73,7 @@ impl Log {
 
     /// Logs a plain line now.
     pub fn say(&mut self, level: Level, text: &str) {
-        self.put(now_ms(), level, text, None);
+        self.put(wall_ms(), level, text, None);
     }
 
     /// Logs what the core told, as its sentences.
@@ -91,7 +92,7 @@ impl Log {
     /// Says how often held-back lines were repeated, for those whose time is over.
     pub fn settle(&mut self, now: Instant) {
         for (level, text) in self.limit.due(now) {
-            self.send(Line::new(now_ms(), level, &text, None, &self.node, self.pid));
+            self.send(Line::new(wall_ms(), level, &text, None, &self.node, self.pid));
         }
     }
 
@@ -117,12 +118,6 @@ impl Log {
             outlet.send(&line);
         }
     }
-}
-
-/// Milliseconds since 1970 by the wall clock, for stamps only.
-fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// The targets in force. Nothing named at all means syslog with facility daemon, as a node without a log is blind.

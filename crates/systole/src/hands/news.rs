@@ -2,7 +2,7 @@
 //! Not here: the log, whose words people grep for (log/sentences).
 
 use crate::protocol::Finding;
-use crate::time::span;
+use crate::time::{seconds, span};
 use std::collections::BTreeMap;
 use systole_config::Configuration;
 use systole_core::output::{GroupChange, MaintenanceStep};
@@ -210,9 +210,4 @@ fn of_peer(event: &Event) -> Option<(Weight, String)> {
         Event::ConfigurationDiffers { node } => (Detail, format!("the files of {node} are not the same as ours")),
         _ => return None,
     })
-}
-
-/// With one digit behind the point.
-pub fn seconds(ms: u64) -> String {
-    format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }

@@ -3,6 +3,7 @@
 
 use super::work::Report;
 use crate::protocol::{Service, ServiceState};
+use crate::time::ms;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -36,7 +37,7 @@ pub enum What {
 impl Noted {
     /// As it is told at this moment. Services by their names alone: their arguments are not for every reader.
     pub fn told(&self) -> Option<Service> {
-        let for_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let for_ms = ms(self.since.elapsed());
         let state = match &self.what {
             What::Starting | What::Stopping | What::OnItsWay(_) if self.since.elapsed() < LONG => return None,
             What::Starting => ServiceState::Starting { for_ms, unasked: false },

@@ -1,17 +1,12 @@
 //! Lines on standard error as Heartbeat's tools write them: time, host, name, process, level.
 //! Not here: the log of the daemon.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-use systole_sys::localtime::local_time;
-
-const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+use crate::time::Local;
+use systole_sys::wait::wall_ms;
 
 /// `Nov 22 17:32:54`, now and here.
 pub fn stamp() -> String {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let now = local_time(i64::try_from(since.as_secs()).unwrap_or_default());
-    let month = MONTHS.get(usize::from(now.month).saturating_sub(1)).unwrap_or(&"Jan");
-    format!("{month} {:02} {:02}:{:02}:{:02}", now.day, now.hour, now.minute, now.second)
+    Local::at(wall_ms()).stamp("0")
 }
 
 /// One error line of the tool of that name.

@@ -6,12 +6,11 @@ use crate::ctl::status::limit_words;
 use crate::protocol::Service;
 use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
 use crate::text::clean;
-use crate::time::span;
+use crate::time::{Local, span};
 use crate::verdict::about;
 use std::fmt::Write as _;
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, Status};
-use systole_sys::localtime::local_time;
 
 /// Longest sentence that a daemon is believed to mean.
 const LONG: usize = 1000;
@@ -129,7 +128,6 @@ fn words(stage: &Stage, record: &Record) -> String {
 
 /// `on 2026-12-17 at 16:40:01`, local time.
 fn moment(at_ms: u64) -> String {
-    let at = local_time(i64::try_from(at_ms / 1000).unwrap_or_default());
-    let (date, time) = ((at.year, at.month, at.day), (at.hour, at.minute, at.second));
-    format!("on {}-{:02}-{:02} at {:02}:{:02}:{:02}", date.0, date.1, date.2, time.0, time.1, time.2)
+    let at = Local::at(at_ms);
+    format!("on {} at {}", at.date(), at.time())
 }

@@ -6,6 +6,7 @@ use crate::hands::asks::{Known, Request};
 use crate::hands::level::Leveller;
 use crate::protocol::decision::OfGroup;
 use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
+use crate::time::ms;
 use std::io;
 use std::time::Duration;
 use systole_core::{Answer, Ask};
@@ -169,13 +170,13 @@ async fn status_within(answer: oneshot::Receiver<Answer>, desk: &Desk) -> Reply 
         Ok(Ok(answer)) => Reply { age_ms: 0, answer },
         _ => match &*desk.known.borrow() {
             Some((at, status)) => {
-                let age_ms = u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let age_ms = ms(at.elapsed());
                 Reply { age_ms, answer: Answer::Status(status.clone()) }
             }
             // Not age 0: the client can tell this silence from a refusal that heart gave.
             None => {
                 let why = "heart, the part of systoled that decides, does not answer; see its log".into();
-                Reply { age_ms: u64::try_from(STATUS_WITHIN.as_millis()).unwrap_or(u64::MAX), ..refused(why) }
+                Reply { age_ms: ms(STATUS_WITHIN), ..refused(why) }
             }
         },
     }

@@ -3,28 +3,28 @@
 
 use crate::bridge::Level;
 use crate::text::clean;
+use crate::time::Local;
 use serde::Serialize;
 use systole_core::Event;
-use systole_sys::localtime::{LocalTime, local_time};
 
 /// No line is longer than this, head included (bytes); syslog daemons cut there too.
 pub const LINE_MAX: usize = 2048;
 /// What the longest head (stamp, node name of 99 bytes, pid, level) can take of it.
 const HEAD_MAX: usize = 160;
-const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
 /// A line ready for every target.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Line {
     /// Wall clock, milliseconds since 1970.
     pub at_ms: u64,
+    pub node: String,
+    pub pid: u32,
     pub level: Level,
     /// Already clean and bounded.
     pub text: String,
     /// What the line tells, for programs; only on the first line of an event.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<Event>,
-    pub node: String,
-    pub pid: u32,
 }
 
 impl Line {
@@ -34,16 +34,9 @@ impl Line {
         Line { at_ms, level, text, event: event.cloned(), node: node.to_owned(), pid }
     }
 
-    /// Local time of the stamp.
-    pub fn local(&self) -> LocalTime {
-        local_time(i64::try_from(self.at_ms / 1000).unwrap_or(0))
-    }
-
     /// `Nov 22 17:32:54`, the day padded with a blank.
     pub fn stamp(&self) -> String {
-        let time = self.local();
-        let month = MONTHS.get(usize::from(time.month).saturating_sub(1)).unwrap_or(&"Jan");
-        format!("{month} {:2} {:02}:{:02}:{:02}", time.day, time.hour, time.minute, time.second)
+        Local::at(self.at_ms).stamp(" ")
     }
 
     /// What follows the tag: `[18]: info: text`.
@@ -61,38 +54,10 @@ impl Line {
         #[derive(Serialize)]
         struct Object<'a> {
             at: String,
-            at_ms: u64,
-            node: &'a str,
-            pid: u32,
-            level: Level,
-            text: &'a str,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            event: Option<&'a Event>,
+            #[serde(flatten)]
+            line: &'a Line,
         }
-        let time = self.local();
-        let (sign, offset) = (if time.offset < 0 { '-' } else { '+' }, time.offset.unsigned_abs());
-        let at = format!(
-            "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}.{:03}{sign}{:02}:{:02}",
-            time.year,
-            time.month,
-            time.day,
-            time.hour,
-            time.minute,
-            time.second,
-            self.at_ms % 1000,
-            offset / 3600,
-            offset % 3600 / 60
-        );
-        let object = Object {
-            at,
-            at_ms: self.at_ms,
-            node: &self.node,
-            pid: self.pid,
-            level: self.level,
-            text: &self.text,
-            event: self.event.as_ref(),
-        };
-        serde_json::to_string(&object).unwrap_or_default()
+        serde_json::to_string(&Object { at: Local::at(self.at_ms).rfc3339(), line: self }).unwrap_or_default()
     }
 }
 

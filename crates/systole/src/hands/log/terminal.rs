@@ -4,6 +4,7 @@
 use super::line::{Line, word};
 use super::outlet::Target;
 use crate::bridge::Level;
+use crate::time::Local;
 use std::io::{self, IsTerminal, Write};
 
 /// Sentences with the local time; colour only on a terminal.
@@ -23,8 +24,7 @@ impl Human {
 
 /// `17:32:54  text`, from warnings up with the level's word before the text.
 pub fn spell(line: &Line, colour: bool) -> String {
-    let time = line.local();
-    let stamp = format!("{:02}:{:02}:{:02}", time.hour, time.minute, time.second);
+    let stamp = Local::at(line.at_ms).time();
     let text =
         if line.level >= Level::Warn { format!("{}: {}", word(line.level), line.text) } else { line.text.clone() };
     let code = match line.level {

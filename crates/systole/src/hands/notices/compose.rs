@@ -6,11 +6,11 @@ use super::ledger::Telling;
 use super::title::title;
 use crate::hands::news::{Fact, Words};
 use crate::protocol::Found;
+use crate::time::Local;
 use crate::verdict;
 use serde::Serialize;
 use std::fmt::Write as _;
 use systole_core::{Event, NodeName, Status};
-use systole_sys::localtime::local_time;
 
 /// What is amiss with hundreds of groups would go through no line of curl, and nobody would read it.
 const TROUBLES: usize = 30;
@@ -59,9 +59,12 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
         let _ = writeln!(text, "\nWhat happened, by the clock of {me}:");
     }
     for one in &telling.batch.events {
-        let again =
-            if one.times > 1 { format!(" ({} times until {})", one.times, clock(one.last_ms)) } else { String::new() };
-        let _ = writeln!(text, "  {}  {}{again}", clock(one.at_ms), one.text);
+        let again = if one.times > 1 {
+            format!(" ({} times until {})", one.times, Local::at(one.last_ms).time())
+        } else {
+            String::new()
+        };
+        let _ = writeln!(text, "  {}  {}{again}", Local::at(one.at_ms).time(), one.text);
     }
     if telling.batch.more > 0 {
         let _ = writeln!(text, "  and {} events more", telling.batch.more);
@@ -108,9 +111,4 @@ pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
 fn bare(title: String, text: String, words: &Words, at_ms: u64) -> Notice {
     let (troubles, events, covers) = Default::default();
     Notice { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers }
-}
-
-fn clock(at_ms: u64) -> String {
-    let time = local_time(i64::try_from(at_ms / 1000).unwrap_or_default());
-    format!("{:02}:{:02}:{:02}", time.hour, time.minute, time.second)
 }

@@ -1,10 +1,9 @@
 //! One mail as text: who, to whom, and the words, so that nothing of them can become a header or an address.
 //! Not here: what is said in it, and how it is handed over.
 
+use crate::time::Local;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use systole_sys::localtime::local_time;
 
-const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 /// Bytes in one encoded word: with its frame it stays below the 75 characters that one may have.
 const ENCODED: usize = 39;
 
@@ -48,7 +47,7 @@ impl Letter {
         let mut text = format!(
             "Date: {}\r\nFrom: {name} <{}>\r\nTo: {}\r\nSubject: {}\r\nMIME-Version: 1.0\r\n\
              Content-Type: text/plain; charset=utf-8\r\n",
-            date(now),
+            Local::at(now.unsigned_abs().saturating_mul(1000)).mail(),
             from.as_str(),
             recipients.join(",\r\n "),
             words(subject)
@@ -81,22 +80,6 @@ fn words(text: &str) -> String {
     }
     let encoded: Vec<String> = pieces.iter().map(|piece| format!("=?utf-8?B?{}?=", STANDARD.encode(piece))).collect();
     encoded.join("\r\n ")
-}
-
-fn date(now: i64) -> String {
-    let time = local_time(now);
-    let month = MONTHS.get(usize::from(time.month.saturating_sub(1))).unwrap_or(&"Jan");
-    let (sign, minutes) = (if time.offset < 0 { '-' } else { '+' }, time.offset.unsigned_abs() / 60);
-    format!(
-        "{} {month} {:04} {:02}:{:02}:{:02} {sign}{:02}{:02}",
-        time.day,
-        time.year,
-        time.hour,
-        time.minute,
-        time.second,
-        minutes / 60,
-        minutes % 60
-    )
 }
 
 #[cfg(test)]
