@@ -24,6 +24,7 @@ mod paths;
 mod protocol;
 #[cfg(test)]
 mod samples;
+mod seldom;
 mod state;
 mod text;
 mod time;

@@ -5,6 +5,7 @@
 use crate::bridge::ToHeart;
 use crate::hands::history::History;
 use crate::protocol::{Compared, OfNode as Told, StoryOf};
+use crate::seldom::Window;
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher as _;
@@ -48,8 +49,7 @@ pub struct Comparing {
     telling: Mutex<VecDeque<(u64, Vec<String>)>>,
     to_heart: UnboundedSender<ToHeart>,
     answers: broadcast::Sender<(NodeName, Body)>,
-    /// When the present minute began, and how much was answered in it.
-    answered: Mutex<(Instant, usize)>,
+    answered: Mutex<Window>,
     /// One question at a time.
     asking: tokio::sync::Mutex<()>,
 }
@@ -67,7 +67,7 @@ impl Comparing {
             lines,
             to_heart,
             answers: broadcast::Sender::new(WAITING),
-            answered: Mutex::new((Instant::now(), 0)),
+            answered: Mutex::default(),
             asking: tokio::sync::Mutex::default(),
         }
     }
@@ -101,13 +101,7 @@ impl Comparing {
     }
 
     fn may_answer(&self) -> bool {
-        let mut answered = self.answered.lock().unwrap_or_else(PoisonError::into_inner);
-        let (most, span) = ANSWERS;
-        if answered.0.elapsed() >= span {
-            *answered = (Instant::now(), 0);
-        }
-        answered.1 += 1;
-        answered.1 <= most
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now(), ANSWERS)
     }
 
     fn say(&self, to: NodeName, body: Body) {

@@ -27,13 +27,12 @@ pub fn begin(begin: &Begin, notes: &UnboundedSender<Report>) {
     if begin.accepted {
         let (state_dir, run_dir) = (begin.state_dir.clone(), begin.run_dir.clone());
         let paths = Paths { config_dir: begin.config_dir.clone(), state_dir, run_dir };
-        let told = begin.found.iter().find(|finding| finding.about == FILES).map(|finding| finding.text.clone());
-        tokio::spawn(watch(paths, told, notes.clone()));
+        tokio::spawn(watch(paths, notes.clone()));
     }
 }
 
-/// Tells of them for as long as hands lives. `told`: what heart has said of them.
-async fn watch(paths: Paths, mut told: Option<String>, notes: UnboundedSender<Report>) {
+/// Tells of them for as long as hands lives.
+async fn watch(paths: Paths, notes: UnboundedSender<Report>) {
     let (mut before, mut looked) = (Stamps::default(), None::<(Stamps, Instant)>);
     loop {
         let at = paths.clone();
@@ -44,15 +43,8 @@ async fn watch(paths: Paths, mut told: Option<String>, notes: UnboundedSender<Re
         if due && now == before {
             let at = paths.clone();
             let Ok(text) = tokio::task::spawn_blocking(move || look(&at)).await else { return };
-            if text != told {
-                let report = match &text {
-                    Some(text) => Report::Found(Finding::new(FILES, text.clone())),
-                    None => Report::Mended(FILES.to_owned()),
-                };
-                // After the main loop has gone there is nobody to tell.
-                let _ = notes.send(report);
-                told = text;
-            }
+            let _ =
+                notes.send(text.map_or(Report::Mended(FILES.into()), |text| Report::Found(Finding::new(FILES, text))));
             looked = Some((now, Instant::now()));
         }
         before = now;

@@ -1,6 +1,7 @@
 //! Only one hands at a time may touch the resources of a node: a lock in the run directory.
 //! Not here: what is done under it.
 
+use crate::seldom::Once;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -29,15 +30,14 @@ pub async fn take(run_dir: &Path, mut waiting: impl FnMut()) -> io::Result<Hands
     let path = run_dir.join("hands.lock");
     let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
     let begun = tokio::time::Instant::now();
-    let mut told = false;
+    let mut wait = Once::default();
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(HandsLock { _file: file }),
             Err(Errno::WOULDBLOCK | Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        if !told && begun.elapsed() >= QUIET {
-            told = true;
+        if begun.elapsed() >= QUIET && wait.begins() {
             waiting();
         }
         tokio::time::sleep(LOOK).await;

@@ -4,6 +4,7 @@
 use super::work::Report;
 use crate::bridge::Level;
 use crate::protocol::Finding;
+use crate::seldom::Once;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -46,8 +47,13 @@ impl Record {
         let lost = Arc::new(AtomicU64::new(0));
         let queue = directory.and_then(|directory| {
             let (queue, lines) = sync_channel(QUEUE);
-            let writer =
-                Writer { directory, file: None, lost: Arc::clone(&lost), notes: notes.clone(), failing: false };
+            let writer = Writer {
+                directory,
+                file: None,
+                lost: Arc::clone(&lost),
+                notes: notes.clone(),
+                failing: Once::default(),
+            };
             let run = move || {
                 writer.run(&lines);
                 drop(end);
@@ -103,7 +109,7 @@ struct Writer {
     file: Option<File>,
     lost: Arc<AtomicU64>,
     notes: UnboundedSender<Report>,
-    failing: bool,
+    failing: Once,
 }
 
 impl Writer {
@@ -125,7 +131,7 @@ impl Writer {
                 }
             }
             match self.write(begins, &batch) {
-                Ok(()) if begins && std::mem::take(&mut self.failing) => {
+                Ok(()) if begins && self.failing.ends() => {
                     let _ = self.notes.send(Report::Mended(ABOUT.to_owned()));
                 }
                 Ok(()) => {}
@@ -150,7 +156,7 @@ impl Writer {
     fn failed(&mut self, error: &io::Error, count: u64) {
         self.file = None;
         self.lost.fetch_add(count, Ordering::Relaxed);
-        if !std::mem::replace(&mut self.failing, true) {
+        if self.failing.begins() {
             let text = format!(
                 "The recording in {} cannot be written: {error}. The node runs on without it; free or mend that place, \
                  or start without --record. It is tried again every {} s.",

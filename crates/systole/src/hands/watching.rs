@@ -13,9 +13,11 @@ use super::executor::Runner;
 use super::services::What;
 use crate::bridge::Level;
 use crate::protocol::decision::Stage;
+use crate::seldom::Once;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -169,7 +171,7 @@ async fn look(runner: &Runner, at: usize, agent: &Agent, halfway: &mut Option<In
 async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
     let Patience { period, deadline, settling } = agent.patience();
     let (begun, turn) = (Instant::now(), &runner.turn);
-    let (mut told, mut well) = (false, false);
+    let (mut unwatched, mut well) = (Once::default(), false);
     let mut pause = FIRST.min(period);
     loop {
         sleep(pause).await;
@@ -186,7 +188,7 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
             continue;
         };
         if !counts && !runner.memory().answered.contains(&at) {
-            if !std::mem::replace(&mut told, true) {
+            if unwatched.begins() {
                 let text = format!("{}: {why}; its pages are not watched before one was answered", agent.word);
                 runner.note(Level::Warn, text);
             }

@@ -2,6 +2,7 @@
 //! Not here: when a silent host is dead, and what follows (the core). Sending may fail: silence is the message.
 
 use crate::media::resolve::Resolving;
+use crate::seldom::Once;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -22,7 +23,7 @@ const LOOK_SOON_NS: u64 = 2_000_000_000;
 pub struct Pings {
     echo: Option<Echo>,
     /// The refusal to open the socket was told.
-    refused: bool,
+    refused: Once,
     targets: Vec<Target>,
     /// Number of the next request.
     sequence: u16,
@@ -54,7 +55,7 @@ impl Pings {
             |name: &String| Host { name: name.clone(), address: None, resolving: Resolving::Idle, look_at_ns: 0 };
         let target = |node: &PingNode| Target { node: node.clone(), hosts: node.hosts.iter().map(host).collect() };
         let targets = nodes.iter().map(target).collect();
-        Pings { echo: None, refused: false, targets, sequence: 0, rounds: VecDeque::new() }
+        Pings { echo: None, refused: Once::default(), targets, sequence: 0, rounds: VecDeque::new() }
     }
 
     /// To wait for; nothing when no host is pinged.
@@ -123,10 +124,10 @@ impl Pings {
         match Echo::open(id) {
             Ok(echo) => {
                 self.echo = Some(echo);
-                self.refused = false;
+                self.refused.ends();
                 Ok(())
             }
-            Err(_) if std::mem::replace(&mut self.refused, true) => Ok(()),
+            Err(_) if !self.refused.begins() => Ok(()),
             Err(e) => Err(format!("no host can be pinged, so all ping nodes count as dead: {e}")),
         }
     }

@@ -13,11 +13,12 @@ mod watch;
 mod whole;
 
 use super::{Action, Failure, Limits, Started, State};
+use crate::seldom::Window;
 pub use bus::Bus;
 use bus::within;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use systole_core::Retries;
 use tokio::time::timeout;
 pub use watch::Tell;
@@ -34,7 +35,7 @@ pub struct Unit {
     /// So often may systemd start it again by itself before that counts as a failure.
     retries: Retries,
     /// When it did, within the time that counts.
-    restarts: Mutex<VecDeque<Instant>>,
+    restarts: Mutex<Window>,
     /// Units that were on their way for too long: they hear no TERM.
     hung: Mutex<BTreeSet<String>>,
 }

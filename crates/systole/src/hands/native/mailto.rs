@@ -2,8 +2,8 @@
 //! It runs beside everything else and can neither delay nor fail a group. Not here: when it is sent.
 
 use crate::bridge::Level;
+use crate::seldom::Window;
 use letter::{Address, Letter};
-use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +54,7 @@ pub struct MailTo {
     /// A missing mailer is worth one warning, not one for each move.
     warned: Arc<AtomicBool>,
     /// When the last notices were sent.
-    lately: Mutex<VecDeque<Instant>>,
+    lately: Mutex<Window>,
 }
 
 /// Why a mail was not sent.
@@ -114,12 +114,9 @@ impl MailTo {
     /// How many there were within the window, this one included.
     fn count_one(&self) -> usize {
         let (now, mut lately) = (Instant::now(), self.lately.lock().unwrap_or_else(PoisonError::into_inner));
-        lately.retain(|at| now.duration_since(*at) < WINDOW);
-        if lately.len() > NOTICES {
-            return lately.len() + 1;
-        }
-        lately.push_back(now);
-        lately.len()
+        let count = lately.count(now, WINDOW) + 1;
+        lately.admit(now, (NOTICES + 1, WINDOW));
+        count
     }
 
     fn message(&self, occasion: Occasion) -> Result<Letter, MailError> {

@@ -124,20 +124,14 @@ impl Unit {
     fn restarted(&self, name: &str, times: u32) -> Option<String> {
         let now = std::time::Instant::now();
         let mut restarts = self.restarts.lock().unwrap_or_else(PoisonError::into_inner);
-        restarts.retain(|at| now.duration_since(*at) < self.retries.within);
-        let most = usize::try_from(self.retries.count).unwrap_or(usize::MAX);
-        for _ in 0..times.min(self.retries.count.saturating_add(1)) {
-            restarts.push_back(now);
-            // One more than are allowed says it all.
-            if restarts.len() > most.saturating_add(1) {
-                restarts.pop_front();
-            }
-        }
-        (times > 0 && restarts.len() > most).then(|| {
+        // One more than are allowed says it all.
+        let too_many = self.retries.count.saturating_add(1);
+        (0..times.min(too_many)).for_each(|_| restarts.add(now));
+        let count = restarts.count(now, self.retries.within);
+        (times > 0 && count >= too_many as usize).then(|| {
             let minutes = self.retries.within.as_secs().div_ceil(60);
             format!(
-                "{name} ends again and again: systemd started it {} times within {minutes} min (see: systemctl status {name})",
-                restarts.len()
+                "{name} ends again and again: systemd started it {count} times within {minutes} min (see: systemctl status {name})"
             )
         })
     }
