@@ -15,7 +15,10 @@ pub use disk::{Directory, Disk};
 pub use keep::{Kept, keep};
 pub use load::load;
 
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind};
+use std::path::Path;
 
 /// Heartbeat's file of the generation.
 pub const GENERATION: &str = "hb_generation";
@@ -31,6 +34,7 @@ pub const PEERS: &str = "peers";
 pub enum Writer {
     Heart,
     Hands,
+    Command,
 }
 
 /// What reading a file gave.
@@ -100,6 +104,7 @@ impl<D: Disk> Store<D> {
         let new = match self.writer {
             Writer::Heart => format!("{name}.new-heart"),
             Writer::Hands => format!("{name}.new-hands"),
+            Writer::Command => format!("{name}.new"),
         };
         if let Err(error) = self.fill(&new, bytes).and_then(|()| self.disk.rename(&new, name)) {
             // A half-written file on a full disk would only take the room that is missing.
@@ -123,6 +128,19 @@ impl<D: Disk> Store<D> {
             _ => Ok(()),
         }
     }
+}
+
+/// Keeps a value as JSON in the run directory, for the next daemon.
+///
+/// # Errors
+/// Of the file system.
+pub fn leave(run_dir: &Path, name: &str, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
+    Store::new(Directory::until_boot(run_dir), Writer::Hands).replace(name, &serde_json::to_vec(value)?)
+}
+
+/// What [`leave`] has kept; nothing if the file is missing, or of another version.
+pub fn left<T: DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(run_dir.join(name)).ok()?).ok()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::bridge::Level;
 use crate::protocol::Finding;
 use crate::protocol::Reply;
 use connection::Desk;
-pub use socket::open_for;
+pub use socket::group_id;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,30 +1,37 @@
 //! The last decisions about each group here: why, on what facts, and when each stage was reached, from the last beat heard
 //! to the first good answer. Not here: the decisions (core), measuring (executor, heart), showing them (ctl/why.rs).
 
-mod keep;
 #[cfg(test)]
 mod tests;
 
 use crate::protocol::Tally;
 use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::state;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use systole_core::output::GroupChange;
 use systole_core::{Decision, Event, GroupId};
 use systole_sys::wait::monotonic_ns;
 
+const FILE: &str = "decisions";
+/// Several groups that move together are one write.
+const PAUSE: Duration = Duration::from_secs(1);
 /// Records kept of each group: the last takeover, and what came before it.
 const KEPT: usize = 6;
 /// Of one decision: refusals before it, and stages. A group has few services; what is beyond is not told.
 const REFUSED: usize = 4;
 const STAGES: usize = 64;
 
-/// All of them, for whoever asks.
+/// The records of all groups.
 #[derive(Debug)]
 pub struct Decisions {
     groups: Mutex<BTreeMap<GroupId, Page>>,
-    keeping: keep::Keeping,
+    run_dir: PathBuf,
+    /// A write is about to begin.
+    due: AtomicBool,
 }
 
 /// One group.
@@ -39,10 +46,27 @@ struct Page {
 impl Decisions {
     /// With what an earlier hands wrote down in that directory.
     pub fn open(run_dir: PathBuf) -> Arc<Decisions> {
-        let keeping = keep::Keeping::new(run_dir);
+        let earlier: Vec<OfGroup> = state::left(&run_dir, FILE).unwrap_or_default();
         let page = |of: OfGroup| (of.group, Page { records: of.records.into(), refused: of.refused, tally: of.tally });
-        let groups = keeping.read().into_iter().map(page).collect();
-        Arc::new(Decisions { groups: Mutex::new(groups), keeping })
+        let groups = earlier.into_iter().map(page).collect();
+        Arc::new(Decisions { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
+    }
+
+    /// Has them written down soon, by another thread.
+    fn keep(self: &Arc<Self>) {
+        if !self.due.swap(true, Ordering::Relaxed) {
+            let this = Arc::clone(self);
+            tokio::spawn(async move {
+                tokio::time::sleep(PAUSE).await;
+                this.due.store(false, Ordering::Relaxed);
+                tokio::task::spawn_blocking(move || this.write());
+            });
+        }
+    }
+
+    /// A failure only costs the records after the next restart.
+    pub fn write(&self) {
+        let _ = state::leave(&self.run_dir, FILE, &self.all());
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Page>> {

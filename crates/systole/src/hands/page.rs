@@ -3,13 +3,13 @@
 
 use super::agent::systemd::{Bus, Unit};
 use super::agent::{Action, Failure, Limits};
-use super::control::{READERS, open_for};
+use super::control::{READERS, group_id};
 use super::work::Report;
 use crate::bridge::{Begin, Level};
 use crate::protocol::Finding;
-use std::io::{self, ErrorKind, Write as _};
+use crate::state::{Directory, Store, Writer};
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
@@ -126,14 +126,14 @@ impl Serving {
 
     /// Writes a file for the process of the unit, which may read nothing of root's; true when it was another one before.
     fn say(&self, name: &str, text: &[u8]) -> io::Result<bool> {
-        let (file, new) = (self.run_dir.join(name), self.run_dir.join(format!("{name}.new")));
-        if std::fs::read(&file).is_ok_and(|known| known == text) {
+        if std::fs::read(self.run_dir.join(name)).is_ok_and(|known| known == text) {
             return Ok(false);
         }
-        let mut open = std::fs::OpenOptions::new();
-        open.write(true).create(true).truncate(true).mode(0o600).open(&new)?.write_all(text)?;
-        open_for(&new, READERS, 0o040)?;
-        std::fs::rename(&new, &file)?;
+        let mut directory = Directory::until_boot(&self.run_dir);
+        if let Some(readers) = group_id(READERS) {
+            directory = directory.owned_by(rustix::process::geteuid().as_raw(), readers, 0o640);
+        }
+        Store::new(directory, Writer::Hands).replace(name, text)?;
         Ok(true)
     }
 

@@ -3,9 +3,9 @@
 
 use rustix::fs::{OFlags, StatVfsMountFlags};
 use rustix::io::Errno;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// A file longer than this is none of ours.
@@ -37,22 +37,35 @@ pub trait Disk {
     fn has_room(&self) -> io::Result<()>;
 }
 
-/// A real directory. Always by its path: whoever moves it away and makes a new one means the new one.
+/// A real directory, always reached by its path: an operator may move it away and make a new one.
 #[derive(Debug, Clone)]
 pub struct Directory {
     path: PathBuf,
-    /// Of files that are made there.
+    /// Mode, user and group of the files that are made there.
     mode: u32,
+    owner: Option<(u32, u32)>,
+    /// Its files have to survive a power cut.
+    durable: bool,
 }
 
 impl Directory {
     pub fn new(path: &Path) -> Directory {
-        Directory { path: path.to_owned(), mode: 0o644 }
+        Directory { path: path.to_owned(), mode: 0o644, owner: None, durable: true }
     }
 
     /// What is made there is for its owner alone.
     pub fn of_secrets(path: &Path) -> Directory {
-        Directory { path: path.to_owned(), mode: 0o600 }
+        Directory { mode: 0o600, ..Directory::new(path) }
+    }
+
+    /// The run directory. A boot empties it, so no write waits for a disk. Lines of haresources may hold secrets.
+    pub fn until_boot(path: &Path) -> Directory {
+        Directory { durable: false, ..Directory::of_secrets(path) }
+    }
+
+    /// Its new files get this user and group, and exactly this mode.
+    pub fn owned_by(self, user: u32, group: u32, mode: u32) -> Directory {
+        Directory { mode, owner: Some((user, group)), ..self }
     }
 }
 
@@ -75,7 +88,14 @@ impl Disk for Directory {
     }
 
     fn create(&self, name: &str) -> io::Result<File> {
-        OpenOptions::new().write(true).create_new(true).mode(self.mode).open(self.path.join(name))
+        // Nobody else may open it before it has its group.
+        let mode = if self.owner.is_some() { 0o600 } else { self.mode };
+        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(self.path.join(name))?;
+        if let Some((user, group)) = self.owner {
+            fchown(&file, Some(user), Some(group))?;
+            file.set_permissions(Permissions::from_mode(self.mode))?;
+        }
+        Ok(file)
     }
 
     fn write(&self, file: &mut File, bytes: &[u8]) -> io::Result<()> {
@@ -83,7 +103,7 @@ impl Disk for Directory {
     }
 
     fn sync(&self, file: &mut File) -> io::Result<()> {
-        file.sync_all()
+        if self.durable { file.sync_all() } else { Ok(()) }
     }
 
     fn link(&self, from: &str, to: &str) -> io::Result<()> {
@@ -99,7 +119,7 @@ impl Disk for Directory {
     }
 
     fn make_directory(&self) -> io::Result<()> {
-        if self.path.is_dir() {
+        if !self.durable || self.path.is_dir() {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o755).create(&self.path)?;
@@ -108,7 +128,7 @@ impl Disk for Directory {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        if self.durable { File::open(&self.path)?.sync_all() } else { Ok(()) }
     }
 
     fn has_room(&self) -> io::Result<()> {

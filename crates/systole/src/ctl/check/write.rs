@@ -1,10 +1,11 @@
 //! Writes mended files so that at each moment either the old or the new one lies there whole.
 //! Not here: what is written.
 
-use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
-use std::path::{Path, PathBuf};
+use crate::state::{Directory, Store, Writer};
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::PathBuf;
 use systole_config::{Fixed, FixedFile};
 
 /// Permissions first, then texts; says what was done.
@@ -25,44 +26,20 @@ pub fn all(fixed: &Fixed) -> Result<Vec<String>, String> {
     Ok(done)
 }
 
-/// A new file beside the old one, synced, then renamed over it; mode and owner are those of the old one.
+/// Keeps a copy of the old file, and gives its path. Both files have the mode and owner of the old one.
 fn replace(file: &FixedFile) -> io::Result<PathBuf> {
     // Of a link, what it points to is replaced.
     let target = fs::canonicalize(&file.path)?;
     let facts = fs::metadata(&target)?;
-    let beside = |suffix: &str| {
-        let mut name = target.file_name().unwrap_or_default().to_owned();
-        name.push(suffix);
-        target.with_file_name(name)
+    let (Some(directory), Some(name)) = (target.parent(), target.file_name().and_then(|name| name.to_str())) else {
+        return Err(io::Error::other("its name is not UTF-8"));
     };
-    let (new, backup) = (beside(".new"), beside(".before-fix"));
-    remove(&new)?;
-    let result = fill(&new, &file.text, &facts).and_then(|()| {
-        remove(&backup)?;
-        fs::hard_link(&target, &backup).or_else(|_| fs::copy(&target, &backup).map(drop))?;
-        fs::rename(&new, &target)
-    });
-    if result.is_err() {
-        remove(&new)?;
-    }
-    result?;
-    if let Some(directory) = target.parent() {
-        File::open(directory)?.sync_all()?;
-    }
-    Ok(backup)
-}
-
-fn fill(path: &Path, text: &[u8], like: &fs::Metadata) -> io::Result<()> {
-    let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    new.write_all(text)?;
-    fchown(&new, Some(like.uid()), Some(like.gid()))?;
-    new.set_permissions(Permissions::from_mode(like.mode() & 0o7777))?;
-    new.sync_all()
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    let store = Store::new(
+        Directory::new(directory).owned_by(facts.uid(), facts.gid(), facts.mode() & 0o7777),
+        Writer::Command,
+    );
+    let backup = format!("{name}.before-fix");
+    store.replace(&backup, &fs::read(&target)?)?;
+    store.replace(name, &file.text)?;
+    Ok(directory.join(backup))
 }

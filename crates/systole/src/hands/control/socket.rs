@@ -20,7 +20,7 @@ pub async fn bind(path: &Path, readers: &str) -> io::Result<UnixListener> {
         _ => {}
     }
     let listener = UnixListener::bind(&new).map_err(|error| named(&new, error))?;
-    let opened = open_for(&new, readers, 0o060).and_then(|()| std::fs::rename(&new, path));
+    let opened = open_for(&new, readers).and_then(|()| std::fs::rename(&new, path));
     if let Err(error) = opened {
         let _ = std::fs::remove_file(&new);
         return Err(named(path, error));
@@ -45,15 +45,14 @@ async fn refuse_if_living(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives a file to that group with these rights, where it exists; only the owner has it otherwise.
-///
-/// # Errors
-/// As the kernel says.
-pub fn open_for(path: &Path, readers: &str, rights: u32) -> io::Result<()> {
-    let table = std::fs::read_to_string("/etc/group").unwrap_or_default();
-    let given = gid_of(&table, readers).is_some_and(|gid| std::os::unix::fs::chown(path, None, Some(gid)).is_ok());
-    let mode = if given { 0o600 | rights } else { 0o600 };
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
+/// Opens the socket to that group, if it exists; otherwise only the owner has it.
+fn open_for(path: &Path, readers: &str) -> io::Result<()> {
+    let given = group_id(readers).is_some_and(|gid| std::os::unix::fs::chown(path, None, Some(gid)).is_ok());
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(if given { 0o660 } else { 0o600 }))
+}
+
+pub fn group_id(name: &str) -> Option<u32> {
+    gid_of(&std::fs::read_to_string("/etc/group").ok()?, name)
 }
 
 /// The number of a group in the text of /etc/group.

@@ -6,9 +6,8 @@ use super::order::Order;
 use super::runner::Runner;
 use super::stop::Part;
 use crate::bridge::Level;
+use crate::state;
 use std::collections::BTreeSet;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use systole_config::{Changes, Group};
@@ -21,18 +20,7 @@ const GONE: &str = "gone";
 
 /// Nothing where there is no such file, or one of another version.
 pub fn read(run_dir: &Path) -> Option<Vec<Group>> {
-    read_file(run_dir, FILE)
-}
-
-fn read_file(run_dir: &Path, name: &str) -> Option<Vec<Group>> {
-    serde_json::from_slice(&std::fs::read(run_dir.join(name)).ok()?).ok()
-}
-
-fn write_file(run_dir: &Path, name: &str, groups: &[Group]) -> std::io::Result<()> {
-    let new = run_dir.join(format!("{name}.new"));
-    let mut open = std::fs::OpenOptions::new();
-    open.write(true).create(true).truncate(true).mode(0o600).open(&new)?.write_all(&serde_json::to_vec(groups)?)?;
-    std::fs::rename(new, run_dir.join(name))
+    state::left::<Vec<Group>>(run_dir, FILE)
 }
 
 /// What the next life of this program has to know: the lines in force, and what of earlier ones has not ended yet, as this one may
@@ -70,8 +58,8 @@ impl Book {
                 None => gone.push(ending.clone()),
             }
         }
-        write_file(&self.run_dir, GONE, &gone)?;
-        write_file(&self.run_dir, FILE, &groups)
+        state::leave(&self.run_dir, GONE, &gone)?;
+        state::leave(&self.run_dir, FILE, &groups)
     }
 
     /// That is about to be stopped. A directory that cannot be written was told of at the start.
@@ -120,7 +108,10 @@ pub(super) fn to_drop(
         let dropped = dropped(all, groups).into_iter();
         dropped.map(|group| Dropped { runner: Arc::new(runner(&group)), group, was_ending }).collect()
     };
-    [of(before, false), of(&read_file(run_dir, GONE).unwrap_or_default(), true)].into_iter().flatten().collect()
+    [of(before, false), of(&state::left::<Vec<Group>>(run_dir, GONE).unwrap_or_default(), true)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 impl Runner {
