@@ -1,6 +1,9 @@
 //! What has happened, in a sentence for people who know their services and not this program: for notices and the history.
 //! Not here: the log, whose words people grep for (log/sentences).
 
+#[cfg(test)]
+mod tests;
+
 use crate::protocol::Finding;
 use crate::time::{seconds, span};
 use std::collections::BTreeMap;

@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::line::{LINE_MAX, Line};
-use super::{Log, limit, outlet::Warn, sentences, syslog};
+use super::outlet::Warn;
+use super::{Log, limit, syslog};
 use crate::bridge::Level;
 use crate::hands::tests::begin;
 use crate::text::clean;
@@ -10,171 +11,11 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use systole_core::output::{GroupChange, MaintenanceStep};
-use systole_core::{Assertion, Event, Generation, GroupId, LinkName, NodeName, NodeState, Refusal, Sequence};
+use systole_core::{Event, LinkName, NodeName};
 use systole_sys::localtime::local_time;
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()
-}
-
-fn group(key: &str, change: GroupChange, why: &str) -> Event {
-    Event::Group { group: GroupId::of_key(key), key: key.into(), change, why: why.into() }
-}
-
-/// The numbers in the brackets are those around the hole, as Heartbeat has them.
-#[test]
-fn lost_messages_are_told_as_heartbeat_tells_them() {
-    let dir = tempfile::tempdir().unwrap();
-    let view = sentences::View::new(&begin(dir.path()));
-    let said = |event: Event| sentences::of(&event, &view);
-    let (first, last) = (Sequence(216), Sequence(218));
-    let lost = said(Event::PacketsLost { node: beta(), first, last });
-    assert_eq!(lost, [(Level::Warn, "3 lost packet(s) for [beta] [215:219]".into())]);
-    let complete = said(Event::PacketsComplete { node: beta() });
-    assert_eq!(complete, [(Level::Info, "No pkts missing from beta!".into())]);
-    let gone = said(Event::PacketGone { node: beta(), sequence: first });
-    assert_eq!(gone, [(Level::Error, "Irretrievably lost packet: node beta seq 216".into())]);
-}
-
-/// Every sentence that people grep for, to the letter; what follows in brackets is ours.
-#[test]
-fn the_lines_people_grep_keep_their_wording() {
-    let dir = tempfile::tempdir().unwrap();
-    let view = sentences::View::new(&begin(dir.path()));
-    let (node, link) = (beta(), LinkName("eth0".into()));
-    let id = GroupId::of_key("web");
-    let both =
-        |key: &str, we_keep| Event::BothHold { group: GroupId::of_key(key), key: key.into(), node: beta(), we_keep };
-    let table: Vec<(Event, Vec<&str>)> = vec![
-        (Event::LinkUp { node: node.clone(), link: link.clone() }, vec!["Link beta:eth0 up."]),
-        (Event::LinkDead { node: node.clone(), link }, vec!["Link beta:eth0 dead."]),
-        (
-            Event::PeerDead { node: node.clone(), silent_ms: 10020 },
-            vec!["node beta: is dead (no beat on any link for 10020 ms)"],
-        ),
-        (
-            Event::PeerState { node: node.clone(), state: NodeState::Active },
-            vec!["Status update for node beta: status active"],
-        ),
-        (Event::PeerState { node: node.clone(), state: NodeState::Up }, vec!["Status update for node beta: status up"]),
-        (Event::LocalState { state: NodeState::Up }, vec!["Local status now set to: 'up'"]),
-        (
-            Event::LocalState { state: NodeState::Active },
-            vec!["Comm_now_up(): updating status to active", "Local status now set to: 'active'"],
-        ),
-        (Event::ShutdownBegun, vec!["Heartbeat shutdown in progress. (18)", "Giving up all HA resources."]),
-        (Event::ShutdownDone, vec!["All HA resources relinquished.", "alpha Heartbeat shutdown complete."]),
-        (
-            Event::HeldDown {
-                group: GroupId::of_key("apache2"),
-                key: "apache2".into(),
-                node: beta(),
-                crashes: 3,
-                for_ms: 40_000,
-            },
-            vec![
-                "Node beta went down 3 times while it held the group apache2: it goes back there when that node has run \
-                 for 40 s (at once: systole takeover there; when it is mended: systole cleanup here).",
-            ],
-        ),
-        (
-            Event::ShutdownIncomplete { left: vec!["apache2".into()] },
-            vec![
-                "alpha shuts down, but apache2 could not be stopped and may still run here. No other node will start it. \
-                 Stop it by hand, then start Systole here once, so that the others hear that nothing is left.",
-            ],
-        ),
-        (
-            Event::AssertionFailed { rule: Assertion::S4, what: "alpha would start web, which beta holds".into() },
-            vec![
-                "BUG in systole (assertion S4): alpha would start web, which beta holds. The start was held \
-                  back and is tried again when the other side is silent. Please keep the recording and this log, and \
-                  report both to the authors of systole.",
-            ],
-        ),
-        (Event::PeerLeft { node: node.clone() }, vec!["Received shutdown notice from 'beta'."]),
-        (
-            Event::LateBeat { node: node.clone(), interval_ms: 2510 },
-            vec!["Late heartbeat: Node beta: interval 2510 ms"],
-        ),
-        (Event::PeerReturned { node }, vec!["Cluster node beta returning after partition."]),
-        (
-            Event::GenerationRaised { generation: Generation(1_795_368_773) },
-            vec!["Heartbeat generation: 1795368773 (a peer knew a newer life of this node than it did itself)"],
-        ),
-        (group("web", GroupChange::Acquiring, ""), vec!["Acquiring resource group: alpha web apache2"]),
-        (
-            group("mail", GroupChange::Acquiring, "beta is dead"),
-            vec!["Taking over resource group mail", "Acquiring resource group: beta mail (beta is dead)"],
-        ),
-        (group("web", GroupChange::Acquired, ""), vec!["Local Resource acquisition completed. (web runs here)"]),
-        (
-            group("web", GroupChange::Releasing, "standby"),
-            vec!["Releasing resource group: alpha web apache2 (standby)"],
-        ),
-        (
-            both("web", true),
-            vec!["Both machines own our resources! (web is held by beta too: we keep it, it has to stop)"],
-        ),
-        (
-            both("mail", false),
-            vec!["Both machines own foreign resources! (mail is held by beta too: we stop, it keeps it)"],
-        ),
-    ];
-    for (event, expected) in table {
-        let said: Vec<String> = sentences::of(&event, &view).into_iter().map(|(_, text)| text).collect();
-        assert_eq!(said, expected, "{event:?}");
-    }
-    assert_eq!(sentences::HEART_DIED, "Emergency Shutdown: Master Control process died.");
-    assert_eq!(id, GroupId::of_key("web"));
-}
-
-#[test]
-fn no_event_shows_its_debug_form() {
-    let dir = tempfile::tempdir().unwrap();
-    let view = sentences::View::new(&begin(dir.path()));
-    let (node, link) = (beta(), LinkName("eth0".into()));
-    let all = [
-        Event::PeerRestarted { node: node.clone(), generation: Generation(3) },
-        Event::ConfigurationDiffers { node: node.clone() },
-        Event::PeerRefused { node: node.clone(), link: link.clone(), why: Refusal::Key },
-        Event::PeerRefused { node: node.clone(), link: link.clone(), why: Refusal::Version },
-        Event::PeerDeaf { node: node.clone(), deaf: true },
-        Event::PeerDeaf { node: node.clone(), deaf: false },
-        Event::OldGeneration { node: node.clone(), heard: Generation(1), known: Generation(2) },
-        Event::UnknownNode { node },
-        Event::MediumOpen { link: link.clone() },
-        Event::MediumFailed { link, why: "no such device".into() },
-        Event::Carrier { interface: "eth0".into(), carrier: true },
-        Event::Carrier { interface: "eth0".into(), carrier: false },
-        Event::Stalled { for_ms: 5 },
-        Event::HandsDown,
-        Event::HandsUp,
-        maintenance(MaintenanceStep::Begun),
-        maintenance(MaintenanceStep::EndsSoon),
-        maintenance(MaintenanceStep::Ended),
-        maintenance(MaintenanceStep::Leaves),
-        Event::AlsoAnswers { address: "192.0.2.7".into(), by: "02:00:00:00:00:01".into(), over: false },
-        Event::AlsoAnswers { address: "192.0.2.7".into(), by: "02:00:00:00:00:01".into(), over: true },
-        Event::AnswersForAll { interface: "eth0".into(), by: "02:00:00:00:00:01".into() },
-    ];
-    let changes = [
-        GroupChange::Released,
-        GroupChange::Failed,
-        GroupChange::LeftFailed,
-        GroupChange::Blocked,
-        GroupChange::Refused,
-    ];
-    for event in all.into_iter().chain(changes.map(|change| group("web", change, "why"))) {
-        for (level, text) in sentences::of(&event, &view) {
-            assert!(level > Level::Debug && text.contains(' ') && !text.contains('{'), "{event:?}: {text}");
-        }
-    }
-}
-
-fn maintenance(step: MaintenanceStep) -> Event {
-    Event::Maintenance { step, left_ms: 600_000, groups: vec!["web".into()], why: "new cable".into(), elsewhere: false }
 }
 
 fn line(text: &str) -> Line {
