@@ -17,8 +17,22 @@ pub fn called(groups: &[Group]) -> BTreeMap<String, String> {
             *key = key.filter(|key| *key == group.key);
         }
     }
-    // A name is there to be used, whatever stands in another line.
-    let named = groups.iter().filter_map(|group| Some((group.name.as_ref()?.to_lowercase(), Some(&*group.key))));
-    found.extend(named);
-    found.into_iter().filter_map(|(word, key)| Some((word, key?.to_owned()))).collect()
+    let mut called: BTreeMap<_, _> =
+        found.into_iter().filter_map(|(word, key)| Some((word, key?.to_owned()))).collect();
+    // A name goes before a word of another line. Its own spelling goes before another name in lower case.
+    let named = || groups.iter().filter_map(|group| Some((group.name.clone()?, group.key.clone())));
+    called.extend(named().map(|(name, key)| (name.to_lowercase(), key)).chain(named()));
+    called
+}
+
+/// By key, the word under which each group is shown: its name, else an address that only it has, else its key. Commands take
+/// that word for this group.
+pub fn labels(groups: &[Group]) -> BTreeMap<String, String> {
+    let called = called(groups);
+    let label = |group: &Group| {
+        let mut addresses = group.resources.iter().filter_map(|resource| Some(resource.address()?.ip.to_string()));
+        let own = addresses.find(|address| called.get(address) == Some(&group.key));
+        group.name.clone().or(own).unwrap_or_else(|| group.key.clone())
+    };
+    groups.iter().map(|group| (group.key.clone(), label(group))).collect()
 }

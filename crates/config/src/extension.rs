@@ -1,6 +1,7 @@
 //! `#@` lines: words that Heartbeat takes for comments. `#@?` asks to skip what is not known.
 //! Not here: the table of the words (table.rs); what the words do: those few that exist are handed to the reader of the file.
 
+mod name;
 pub mod notify;
 mod services;
 pub mod table;
@@ -209,7 +210,8 @@ pub(crate) fn haresources(page: Page<'_>, at: usize, rest: &[u8], found: &mut Ve
         let about = services::resource(page, first, rest, maybe, found);
         return about.into_iter().map(|about| GroupWord::About(Box::new(about))).collect();
     }
-    for word in &words {
+    let mut words = words.iter().peekable();
+    while let Some(word) = words.next() {
         match of_group(word) {
             Some(Ok(known)) => {
                 understood.push(known);
@@ -222,28 +224,22 @@ pub(crate) fn haresources(page: Page<'_>, at: usize, rest: &[u8], found: &mut Ve
             }
             None => {}
         }
-        match word.text.split_once('=') {
-            Some(("name", name)) if is_group_name(name) => understood.push(GroupWord::Name(name.to_owned())),
-            Some(("name", _)) => {
-                let message = format!("`{}` gives no name", word.text);
-                let diagnostic = page.at(Severity::Error, "bad-group-name", &word.span, message);
-                found.push(diagnostic.label("letters, digits, `.`, `_` and `-`, at most 64"));
-            }
-            _ => {
-                let known: Vec<String> = table::names(Place::Group).map(|name| format!("{name}=")).collect();
-                let diagnostic = unknown(page, word, maybe).note(format!(
-                    "the `#@` words of this version are: {}, and RESOURCE: with words about it",
-                    known.join(", ")
-                ));
-                let key = word.text.split('=').next().unwrap_or_default();
-                found.push(match nearest(key, table::names(Place::Group)) {
-                    Some(near) if !maybe => diagnostic.label(format!("probably `{near}=` was meant")),
-                    _ => diagnostic,
-                });
-                // What follows an unknown word may be its argument.
-                break;
-            }
+        if word.text.starts_with(name::WORD) {
+            understood.extend(name::read(page, word, &mut words, maybe, found).map(GroupWord::Name));
+            continue;
         }
+        let known: Vec<String> = table::names(Place::Group).map(|name| format!("{name}=")).collect();
+        let diagnostic = unknown(page, word, maybe).note(format!(
+            "the `#@` words of this version are: {}, and RESOURCE: with words about it",
+            known.join(", ")
+        ));
+        let key = word.text.split('=').next().unwrap_or_default();
+        found.push(match nearest(key, table::names(Place::Group)) {
+            Some(near) if !maybe => diagnostic.label(format!("probably `{near}=` was meant")),
+            _ => diagnostic,
+        });
+        // What follows an unknown word may be its argument.
+        break;
     }
     understood
 }
@@ -282,8 +278,4 @@ fn unknown(page: Page<'_>, word: &Word, maybe: bool) -> Diagnostic {
             .label("not known")
             .note("write `#@?` if an older version may skip it")
     }
-}
-
-fn is_group_name(name: &str) -> bool {
-    (1..=64).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'))
 }

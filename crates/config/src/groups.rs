@@ -147,10 +147,18 @@ impl Maker<'_> {
 
     fn name(&mut self, entry: &Entry) {
         let Some(name) = &entry.name else { return };
-        if self.groups.groups.iter().any(|group| group.name.as_ref() == Some(name)) {
-            let message = format!("two groups have the name `{name}`");
-            self.found.push(self.page.at(Severity::Error, "group-name-twice", &entry.home_span, message));
-        }
+        let others = || self.groups.groups.iter().filter_map(|group| group.name.as_ref());
+        let (severity, message) = match others().find(|other| other.to_lowercase() == name.to_lowercase()) {
+            None => return,
+            Some(_) if others().any(|other| other == name) => {
+                (Severity::Error, format!("two groups have the name `{name}`"))
+            }
+            // Older versions run with such names.
+            Some(other) => {
+                (Severity::Warning, format!("the names `{other}` and `{name}` differ only by upper case: change one"))
+            }
+        };
+        self.found.push(self.page.at(severity, "group-name-twice", &entry.home_span, message));
     }
 
     /// Gives what a `#@ RESOURCE:` line says to the resource that it names.

@@ -37,7 +37,7 @@ mod words;
 
 pub use address::{AddressError, AddressSpec};
 pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection};
-pub use called::called;
+pub use called::{called, labels};
 pub use changes::{Changes, Ended};
 pub use common::common_lines;
 pub use configuration::{

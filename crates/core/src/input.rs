@@ -110,6 +110,8 @@ pub enum Ask {
     Standby { which: Which },
     /// Take these groups from the other side (`hb_takeover`).
     Takeover { which: Which },
+    /// Take all groups, and do not wait initdead for a node that was never heard: the operator knows that it is off.
+    TakeoverNow,
     /// Move one group, named by its key, to a node.
     Move { group: String, node: NodeName },
     /// Forget the failures of a group, or of all.

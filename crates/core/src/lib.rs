@@ -17,6 +17,7 @@ pub mod job;
 pub mod message;
 pub mod names;
 mod node;
+pub mod observer;
 mod outbox;
 pub mod output;
 mod outside;

@@ -37,6 +37,7 @@ use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::node::Identity;
 use crate::status::Verdict;
 use crate::time::Moment;
+use crate::timing::Timing;
 use gaps::Gaps;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -95,6 +96,9 @@ pub(crate) struct Peer {
     pub(crate) deaf: Option<(Moment, bool)>,
     /// It is being restarted.
     pub(crate) away: Option<Away>,
+    /// An operator has said that its machine is off, and it was not heard since.
+    #[serde(default)]
+    pub(crate) known_off: bool,
     /// Counts until its present life is proven.
     pub(crate) unstopped: Unstopped,
 }
@@ -116,6 +120,7 @@ impl Peer {
             refused: Refused::default(),
             deaf: None,
             away: None,
+            known_off: false,
             unstopped: Unstopped::remembered(unstopped),
         }
     }
@@ -149,6 +154,7 @@ impl Peer {
         let silence = Silence::starting(now);
         self.heard = Heard { last: Some(now), silence, asked: Asked::default(), examination: None };
         self.refused.row = None;
+        self.known_off = false;
     }
 
     /// It has shown that it hears us: its present word counts, and replaces that of its earlier lives.
@@ -227,6 +233,11 @@ impl Peer {
     pub(crate) fn patience(&self, deadtime: Duration) -> Duration {
         let away = self.away.map(|away| self.heard.silence.lasting(away.until));
         away.unwrap_or_default().max(deadtime)
+    }
+
+    /// How long it may be silent before its first beat. Even against the word of an operator it gets a deadtime to speak.
+    pub(crate) fn first_patience(&self, timing: Timing) -> Duration {
+        if self.known_off { timing.deadtime() } else { timing.initdead() }
     }
 
     pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {

@@ -62,6 +62,9 @@ pub struct NodeStatus {
     /// How its silence is judged; nothing for this node itself.
     #[serde(default)]
     pub silence: Option<SilenceStatus>,
+    /// Of its program; older ones do not say it.
+    #[serde(default)]
+    pub version: Option<String>,
 }
 
 /// How the silence of one peer is judged, and what was observed of it. Times in milliseconds.
@@ -176,6 +179,14 @@ pub struct PingStatus {
 pub struct GroupStatus {
     pub group: GroupId,
     pub key: String,
+    /// What people call it. Heart adds this, and the observer adds the next two.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// Nothing while it may run where this node cannot see it.
+    #[serde(default)]
+    pub period: Option<Period>,
+    #[serde(default)]
+    pub waits: Option<Wait>,
     pub home: NodeName,
     /// Every node that holds it now, as far as known here; more than one is trouble, and shown.
     pub owners: Vec<NodeName>,
@@ -202,12 +213,46 @@ pub struct GroupStatus {
     /// What failed of it here and is left so for maintenance.
     #[serde(default)]
     pub left_failed: Option<String>,
-    /// Those of the owners that only try to start it.
+    /// Those of the owners that only try it: they start it, or it keeps failing there and has not yet outlasted its last runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub starting: Vec<NodeName>,
     /// Living nodes that do not hold it and could not take it now, because it failed there or the carrier is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfit: Vec<(NodeName, Fitness)>,
+}
+
+impl GroupStatus {
+    /// Its name, or its key where an older daemon tells no name.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.key)
+    }
+
+    /// The owners that serve it, in the status of node `me`. A try is no service, and neither is what a failed stop left.
+    pub fn serving(&self, me: &NodeName) -> impl Iterator<Item = &NodeName> {
+        let well_here = !matches!(self.here, ClaimState::Starting | ClaimState::Blocked) && self.left_failed.is_none();
+        let well = move |node: &&NodeName| if *node == me { well_here } else { !self.blocked_on.contains(node) };
+        self.owners.iter().filter(well).filter(|node| !self.starting.contains(node))
+    }
+}
+
+/// How long a group has been served by one node without a break, or has been down.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Period {
+    /// Nothing: it is down.
+    pub on: Option<NodeName>,
+    pub for_ms: u64,
+    /// False when no node saw it begin, so that it may be longer.
+    pub exact: bool,
+}
+
+/// What this node waits for before it starts a group that nobody holds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wait {
+    /// That node may still be heard.
+    Unheard { node: NodeName, left_ms: u64 },
+    /// The group failed here, and pauses before the next try.
+    Retry { left_ms: u64 },
 }
 
 /// Why it is not known where a group runs.

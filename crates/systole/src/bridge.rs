@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_config::{Configuration, LogTarget, Protection};
+use systole_core::observer::Periods;
 use systole_core::record::Entry;
 use systole_core::{
     Answer, AskId, Body, Condition, Decision, Event, Generation, GroupId, Input, Job, Message, NodeName, Observed,
@@ -78,6 +79,8 @@ pub enum ToHands {
     RememberPause {
         pause: Pause,
     },
+    /// Keep them for the next daemon (`periods` in the run directory).
+    RememberPeriods(Periods),
     /// Should heart die without a word: what to say in its name once everything is released. Each replaces the one
     /// before; nothing to say is an empty one.
     LastWords {
@@ -183,6 +186,8 @@ pub fn recorded(line: &[u8]) -> Option<&[u8]> {
 pub enum ToHeart {
     /// Hands has looked at every group and takes jobs.
     Ready { found: Vec<(GroupId, Condition)> },
+    /// What the previous daemon left; said before `Ready`.
+    Periods(Periods),
     /// The core hears it as it is.
     News(Input),
     /// The addresses of a group need these interfaces here; `lacks` says why one of them belongs nowhere yet.

@@ -21,6 +21,7 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::{Configuration, Medium};
+use systole_core::observer::Remarks;
 use systole_core::{LinkName, Message, NodeName, Power};
 use systole_sys::udp::UdpLink;
 use systole_sys::wait;
@@ -47,7 +48,7 @@ pub struct Media {
 }
 
 /// A message, or why a frame was refused and whose it seems to be.
-pub type Heard = Result<Message, (Reject, Option<Refused>)>;
+pub type Heard = Result<(Message, Option<Remarks>), (Reject, Option<Refused>)>;
 
 struct Slot {
     medium: Medium,
@@ -121,7 +122,7 @@ impl Media {
             Line::Closed | Line::Opening(_) => Ok(()),
             Line::Udp(udp) => receive_datagrams(udp, buffer, last_sent, |bytes, from| {
                 let read = decode_datagram(bytes, keys).and_then(message_of);
-                if let Ok(message) = &read {
+                if let Ok((message, _)) = &read {
                     senders.learn(&message.from, from);
                 }
                 each(
@@ -291,6 +292,7 @@ fn receive_datagrams(
     Ok(())
 }
 
-fn message_of(frame: systole_wire::Verified<Frame>) -> Result<Message, Reject> {
-    message::decode(frame).map(|verified| verified.into_inner().0)
+fn message_of(frame: systole_wire::Verified<Frame>) -> Result<(Message, Option<Remarks>), Reject> {
+    let remarks = systole_wire::remarks::read(&frame);
+    message::decode(frame).map(|verified| (verified.into_inner().0, remarks))
 }

@@ -24,6 +24,7 @@ pub fn status() -> Status {
         last_beat_ms: None,
         links: Vec::new(),
         silence: None,
+        version: None,
     };
     let beta = NodeStatus {
         name: name("beta"),
@@ -54,6 +55,9 @@ fn group() -> GroupStatus {
     GroupStatus {
         group: GroupId::of_key(key),
         key: key.into(),
+        name: None,
+        period: None,
+        waits: None,
         home: name("alpha"),
         owners: vec![name("alpha")],
         elsewhere: None,

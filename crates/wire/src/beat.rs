@@ -94,13 +94,8 @@ pub(crate) fn encode(beat: &Beat) -> String {
     out
 }
 
-fn push_pause(out: &mut String, pause: &Pause) {
-    out.push_str(" m=");
-    for number in [pause.number, pause.left_ms.into(), pause.echo_ms.into()] {
-        push_hex(out, number);
-        out.push('/');
-    }
-    for byte in pause.why.bytes() {
+pub(crate) fn push_free_text(out: &mut String, text: &str) {
+    for byte in text.bytes() {
         if is_plain(byte) {
             out.push(char::from(byte));
         } else {
@@ -108,6 +103,15 @@ fn push_pause(out: &mut String, pause: &Pause) {
             push_digits(out, u64::from(byte), 2);
         }
     }
+}
+
+fn push_pause(out: &mut String, pause: &Pause) {
+    out.push_str(" m=");
+    for number in [pause.number, pause.left_ms.into(), pause.echo_ms.into()] {
+        push_hex(out, number);
+        out.push('/');
+    }
+    push_free_text(out, &pause.why);
     for group in &pause.groups {
         out.push('/');
         push_digits(out, u64::from(group.0), 8);
@@ -260,7 +264,7 @@ fn parse_pause(value: &str, version: u16) -> Option<Pause> {
 }
 
 /// One line for people. Spelled in one way only, so that it comes back byte for byte.
-fn free_text(spelled: &str) -> Option<String> {
+pub(crate) fn free_text(spelled: &str) -> Option<String> {
     let (mut bytes, mut rest) = (Vec::new(), spelled.bytes());
     while let Some(byte) = rest.next() {
         bytes.push(match byte {
@@ -327,12 +331,12 @@ fn decimal(text: &str) -> Option<u16> {
 }
 
 /// Exactly eight digits of lower-case hex.
-fn eight_digits(text: &str) -> Option<u32> {
+pub(crate) fn eight_digits(text: &str) -> Option<u32> {
     digits(text).filter(|_| text.len() == 8).and_then(|number| u32::try_from(number).ok())
 }
 
 /// Lower-case hex without padding.
-fn hex(text: &str) -> Option<u64> {
+pub(crate) fn hex(text: &str) -> Option<u64> {
     let padded = text.len() > 1 && text.starts_with('0');
     digits(text).filter(|_| !padded)
 }

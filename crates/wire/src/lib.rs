@@ -13,6 +13,7 @@ pub mod keys;
 pub mod message;
 pub mod netstring;
 pub mod reject;
+pub mod remarks;
 pub mod serial;
 pub mod text;
 pub mod verified;

@@ -120,7 +120,8 @@ fn ask(bytes: Bytes<'_, '_>) -> Result<Ask> {
         9 => Ask::EndMaintenance,
         7 => Ask::Restart { within_ms: *bytes.choose(&[None, Some(0), Some(5000), Some(u64::MAX)])? },
         0 | 1 => Ask::Standby { which },
-        2 | 3 => Ask::Takeover { which },
+        2 => Ask::Takeover { which },
+        3 => Ask::TakeoverNow,
         4 => Ask::Move { group: bytes.choose(&key())?.clone(), node: node(bytes)?.1 },
         5 => Ask::Cleanup { group: if bytes.ratio(1, 2)? { None } else { Some(bytes.choose(&key())?.clone()) } },
         // Seldom: a node that leaves does little more.

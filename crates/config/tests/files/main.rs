@@ -10,4 +10,5 @@ mod common;
 mod directives;
 mod haresources;
 mod mending;
+mod names;
 mod tutorial;

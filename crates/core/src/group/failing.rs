@@ -96,7 +96,7 @@ impl Cluster {
 
     /// When it may be tried here again; nothing unless it failed here. Nobody serving is the worst state: this node is barred
     /// only while another one does better.
-    fn tried_again_at(&self, index: usize) -> Option<Moment> {
+    pub(crate) fn tried_again_at(&self, index: usize) -> Option<Moment> {
         let group = &self.groups[index];
         let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
             return group.failures.barred_until(&group.settings.retries);

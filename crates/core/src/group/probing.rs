@@ -92,7 +92,7 @@ impl Cluster {
         let peer = self.peers.values().next().filter(|_| self.peers.len() == 1)?;
         let timing = self.settings.timing;
         let doubted = || !self.counts_alone(peer);
-        match (peer.presence, verdict_time(peer, timing.deadtime(), timing.initdead())) {
+        match (peer.presence, verdict_time(peer, timing)) {
             (Presence::Left, _) if group.here() == ClaimState::Want && doubted() => Some(self.clock.now),
             (Presence::Dead(_), _) if group.here() == ClaimState::Want => Some(self.clock.now),
             (_, Some(limit)) => Some(match rounds.first {

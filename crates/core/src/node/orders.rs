@@ -13,7 +13,7 @@ use crate::node::asks::{PATIENCE, Pending, Wanted};
 use crate::node::maintenance::asking as maintenance;
 use crate::node::{report, restart, unable};
 use crate::output::{Event, Output};
-use crate::peer::Peer;
+use crate::peer::{Peer, Presence};
 use crate::time::Moment;
 
 /// More questions at once than any operator has; beyond that the oldest would wait for ever.
@@ -45,20 +45,14 @@ impl Cluster {
                     _ => order_away(self, id, &held, None),
                 }
             }
-            Ask::Takeover { which } => {
-                matching(self, which, |_, _| true).into_iter().for_each(|index| self.stays_by_hand(index));
-                let mut absent = matching(self, which, |c, i| !c.groups[i].here().runs());
-                // What could not be stopped here comes by no command: it is the answer only where nothing else is meant.
-                let stuck = |i: &usize| self.groups[*i].here() == ClaimState::Blocked;
-                if !absent.iter().all(stuck) {
-                    absent.retain(|i| !stuck(i));
+            Ask::Takeover { which } => self.take_over(id, which),
+            Ask::TakeoverNow => {
+                let answer = self.take_over(id, Which::All);
+                // A refused command has no effect later.
+                if answer.is_none() {
+                    self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == Presence::NeverHeard);
                 }
-                // What is still being stopped here, or could not be, no Heartbeat can give.
-                let elsewhere = absent.iter().any(|i| !self.groups[*i].here().is_held());
-                match self.old_peer() {
-                    Some(_) if elsewhere => take_old(self, id, which, &absent),
-                    _ => order_here(self, id, &absent),
-                }
+                answer
             }
             Ask::Move { group, node } => order_move(self, id, &group, node),
         };
@@ -66,9 +60,23 @@ impl Cluster {
             self.outbox.push(Output::Answer { id, answer });
         }
     }
-}
 
-impl Cluster {
+    fn take_over(&mut self, id: AskId, which: Which) -> Option<Answer> {
+        matching(self, which, |_, _| true).into_iter().for_each(|index| self.stays_by_hand(index));
+        let mut absent = matching(self, which, |c, i| !c.groups[i].here().runs());
+        // What could not be stopped here comes by no command: it is the answer only where nothing else is meant.
+        let stuck = |i: &usize| self.groups[*i].here() == ClaimState::Blocked;
+        if !absent.iter().all(stuck) {
+            absent.retain(|i| !stuck(i));
+        }
+        // What is still being stopped here, or could not be, no Heartbeat can give.
+        let elsewhere = absent.iter().any(|i| !self.groups[*i].here().is_held());
+        match self.old_peer() {
+            Some(_) if elsewhere => take_old(self, id, which, &absent),
+            _ => order_here(self, id, &absent),
+        }
+    }
+
     /// A person asks for the group where it is: it neither goes home by itself, nor to a node that reaches more by now.
     fn stays_by_hand(&mut self, index: usize) {
         let home_lives = placement::is_home_alive(&self.groups[index], self);

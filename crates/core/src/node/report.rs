@@ -51,6 +51,7 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
             last_beat_ms: None,
             links: Vec::new(),
             silence: None,
+            version: None,
         });
     }
     cluster.peers.get(name).map(|p| peer(cluster, p))
@@ -81,6 +82,7 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
         last_beat_ms: peer.heard.last.map(|at| ms(cluster.clock.now.since(at))),
         links: cluster.settings.links.iter().filter_map(link).collect(),
         silence: Some(silence(cluster, peer)),
+        version: None,
     }
 }
 
@@ -130,6 +132,9 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         starting: owners.iter().filter(starts).cloned().collect(),
         elsewhere: if owners.is_empty() { elsewhere(cluster, index) } else { None },
         owners,
+        name: None,
+        period: None,
+        waits: None,
         here: group.here(),
         fitness: cluster.fitness(index),
         since_ms: ms(cluster.clock.now.since(group.account.since)),

@@ -8,6 +8,7 @@ use crate::output::Event;
 use crate::peer::{Peer, Presence};
 use crate::status::Verdict;
 use crate::time::{Moment, ms};
+use crate::timing::Timing;
 use std::time::Duration;
 
 impl Cluster {
@@ -23,7 +24,7 @@ impl Cluster {
             let restarts = peer.away.is_some();
             let links = if restarts { Vec::new() } else { peer.links.drop_silent(&self.clock, timing.deadtime()) };
             events.extend(links.into_iter().map(|link| Event::LinkDead { node: peer.name.clone(), link }));
-            let Some(limit) = verdict_time(peer, timing.deadtime(), timing.initdead()) else { continue };
+            let Some(limit) = verdict_time(peer, timing) else { continue };
             let silence = peer.heard.silence.lasting(self.clock.now);
             if self.clock.due(peer.heard.silence.reaches(limit)) || early.as_ref() == Some(&peer.name) {
                 let silent = peer.fell_silent(&reasons, self.clock.now);
@@ -62,10 +63,10 @@ impl Cluster {
 }
 
 /// How long a peer may be silent; `None` when it is gone already.
-pub(crate) fn verdict_time(peer: &Peer, deadtime: Duration, initdead: Duration) -> Option<Duration> {
+pub(crate) fn verdict_time(peer: &Peer, timing: Timing) -> Option<Duration> {
     match peer.presence {
-        Presence::Alive { .. } => Some(peer.patience(deadtime)),
-        Presence::NeverHeard => Some(initdead),
+        Presence::Alive { .. } => Some(peer.patience(timing.deadtime())),
+        Presence::NeverHeard => Some(peer.first_patience(timing)),
         Presence::Left | Presence::Dead(_) => None,
     }
 }

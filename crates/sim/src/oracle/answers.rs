@@ -38,6 +38,7 @@ impl World {
         let me = Some(&node.name);
         let groups = node.settings.groups.iter().enumerate();
         let here: BTreeSet<usize> = match ask {
+            Ask::TakeoverNow => groups.map(|(i, _)| i).collect(),
             Ask::Takeover { which } => groups.filter(|(_, g)| meant(*which, g.home() == me)).map(|(i, _)| i).collect(),
             Ask::Move { group, node } if Some(node) == me => {
                 groups.filter(|(_, g)| g.key == *group).map(|(i, _)| i).collect()

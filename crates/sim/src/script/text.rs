@@ -147,6 +147,7 @@ fn ask_words(ask: &Ask) -> String {
     match ask {
         Ask::Status => "status".into(),
         Ask::Standby { which: w } => format!("standby {}", which(w)),
+        Ask::TakeoverNow => "takeover now".into(),
         Ask::Takeover { which: w } => format!("takeover {}", which(w)),
         Ask::Move { group, node } => format!("move {group} {node}"),
         Ask::Cleanup { group: Some(group) } => format!("cleanup {group}"),
@@ -308,6 +309,7 @@ fn read_ask(words: &[&str]) -> Result<Ask, String> {
     Ok(match *words {
         ["status"] => Ask::Status,
         ["standby", word] => Ask::Standby { which: which(word)? },
+        ["takeover", "now"] => Ask::TakeoverNow,
         ["takeover", word] => Ask::Takeover { which: which(word)? },
         ["move", key, name] => {
             let node = NodeName::new(name).map_err(|e| e.to_string())?;

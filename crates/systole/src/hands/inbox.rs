@@ -10,6 +10,7 @@ use super::decisions::Decisions;
 use super::found::Picture;
 use super::history::History;
 use super::hooks::Hooks;
+use super::keeping::Keeping;
 use super::keys::Proves;
 use super::log::Log;
 use super::memory::Memory;
@@ -59,6 +60,7 @@ pub struct Inbox {
     pub memory: Memory,
     pub silences: Silences,
     pub pauses: Pauses,
+    pub periods: Keeping,
     pub record: Record,
     /// `None` once heart is gone.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
@@ -127,6 +129,7 @@ impl Inbox {
         self.memory.close(PATIENCE).await;
         self.silences.close(PATIENCE);
         self.pauses.close(PATIENCE);
+        self.periods.close(PATIENCE);
         self.history.close(PATIENCE);
         self.record.close(PATIENCE);
     }
@@ -199,6 +202,7 @@ impl Inbox {
                 self.memory.remember_peer(node, Heard { life, number, unstopped });
             }
             ToHands::RememberPause { pause } => self.pauses.keep(&pause),
+            ToHands::RememberPeriods(all) => self.periods.keep(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::RememberGaps { node, observed } => {
                 if let Some(week) = self.silences.add(node, observed) {
                     self.tell_heart(ToHeart::News(week));

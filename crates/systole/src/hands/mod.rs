@@ -28,6 +28,7 @@ mod memory;
 pub mod news;
 pub mod notices;
 mod pauses;
+mod periods;
 mod record;
 mod services;
 mod shutdown;
@@ -141,6 +142,7 @@ async fn live<W: Work>(
         Ok(lock) => {
             let lock = lock.with_context(|| format!("no lock in {}", begin.run_dir.display()))?;
             inbox.memory.begin();
+            periods::read(&begin.run_dir).into_iter().for_each(|kept| inbox.tell_heart(ToHeart::Periods(kept)));
             let shutdown = tokio::spawn(shutdown::hand_over(asker.clone()));
             tokio::spawn(drill::put_right(begin.run_dir.clone(), asker.clone(), reporter.clone()));
             tokio::spawn(page::serve(page::Serving::of(&begin), reporter.clone()));
@@ -317,6 +319,7 @@ fn sit_down(
         memory: memory::Memory::new(begin, reporter.clone()),
         silences: silences::Silences::new(begin, reporter.clone()),
         pauses: pauses::Pauses::new(begin, reporter.clone()),
+        periods: periods::keeping(&begin.run_dir),
         record: record::Record::start(begin.record.clone(), reporter.clone()),
         bridge: Some(reading),
         unfinished: Vec::new(),

@@ -6,6 +6,7 @@ mod hang;
 mod keeping;
 mod last_words;
 mod listening;
+mod observing;
 mod rekeying;
 mod relaying;
 mod saying;
@@ -23,8 +24,10 @@ use crate::files::keys::OfNode;
 use crate::media::background::{Background, Bell};
 use crate::media::{Change, Media};
 use rustix::event::{PollFd, PollFlags};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use systole_config::Configuration;
+use systole_core::observer::Observer;
 use systole_core::{Answer, AskId, Cluster, Identity, Input, Moment, Output, Uuid};
 use systole_sys::netlink::Watch;
 use systole_sys::notify::{Notice, Notifier};
@@ -39,6 +42,11 @@ const OWN_ASK: AskId = AskId(u64::MAX);
 
 pub struct Heart {
     core: Cluster,
+    observer: Observer,
+    /// When hands may be given its periods again.
+    periods_due_ns: u64,
+    /// What people call each group, by its key.
+    labels: BTreeMap<String, String>,
     configuration: Configuration,
     keys: Keys,
     /// Others, while they are read.
@@ -116,9 +124,13 @@ impl Heart {
         let uuid = identity.uuid;
         let bell = Bell::new().map_err(|e| refused("a descriptor for events", e))?;
         let recorder = Recorder::new(hands.is_recording(), &configuration.core, &identity, Moment(now_ns));
+        let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
         Ok(Heart {
             recorder,
-            core: Cluster::new(configuration.core.clone(), identity, Moment(now_ns)),
+            observer: Observer::new(&core, crate::VERSION),
+            periods_due_ns: 0,
+            labels: systole_config::labels(&configuration.groups),
+            core,
             media: Media::new(&configuration, bell.clone()),
             pings: Pings::new(&configuration.pings),
             keys,
@@ -302,6 +314,7 @@ impl Heart {
         let mut turn = recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
         let ended_before = self.farewell_ns.is_some();
         self.core.handle(now, input);
+        self.observer.observe(&self.core);
         loop {
             let output = self.core.poll();
             recorder::keep(&mut turn, &output);
@@ -316,6 +329,7 @@ impl Heart {
         if let Some(turn) = turn {
             self.recorder.end(&mut self.hands, turn);
         }
+        self.keep_periods();
         if self.farewell_ns.is_some() && !ended_before {
             // Last, behind the turn that brought it.
             self.hands.say(&ToHands::End);
@@ -333,7 +347,7 @@ impl Heart {
             Output::Tell(event) => self.hands.say(&ToHands::Tell { at_ms: wait::wall_ms(), event }),
             Output::Answer { id: OWN_ASK, answer: Answer::Refused { why } } => self.hands.log(Level::Warn, why),
             Output::Answer { id: OWN_ASK, .. } => {}
-            Output::Answer { id, answer } => self.hands.say(&ToHands::Answer { id, answer }),
+            Output::Answer { id, answer } => self.answer(id, answer),
             Output::Remember { generation } => self.hands.say(&ToHands::Remember { generation: generation.0 }),
             Output::RememberPeer { node, generation, sequence, unstopped } => {
                 self.hands.say(&ToHands::RememberPeer { node, generation, sequence, unstopped });

@@ -103,7 +103,7 @@ pub struct Told {
 
 /// The key of the group that somebody means: the word itself, if it is one or nobody knows it.
 pub fn meant(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
-    let known = called.get(&word.to_lowercase()).filter(|_| !keys.contains(&word));
+    let known = called.get(word).or_else(|| called.get(&word.to_lowercase())).filter(|_| !keys.contains(&word));
     known.map_or_else(|| word.to_owned(), String::clone)
 }
 

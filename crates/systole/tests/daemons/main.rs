@@ -42,6 +42,7 @@ mod stalls;
 mod starting;
 mod state;
 mod switch;
+mod terminal;
 mod told;
 mod unit;
 mod upgrade;

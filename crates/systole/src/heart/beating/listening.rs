@@ -18,8 +18,8 @@ impl Heart {
         let change = self.media.receive(index, &self.keys, |link, message| heard.push((link.clone(), message)));
         for (link, message) in heard {
             match message {
-                Ok(message) if self.relayed(&message) => {}
-                Ok(message) => self.feed(Input::Heard { link, message }),
+                Ok((message, _)) if self.relayed(&message) => {}
+                Ok((message, remarks)) => self.hear_message(link, message, remarks),
                 Err((reject, refused)) => {
                     if let Some(Refused { node, why, placed }) = refused {
                         self.feed(Input::Refused { link: link.clone(), node, why, placed });
@@ -80,6 +80,7 @@ impl Heart {
                     let _ = notifier.say(&[Notice::Ready, Notice::Status("beating")]);
                 }
             }
+            ToHeart::Periods(periods) => self.observer.recall(&self.core, periods),
             ToHeart::Stays => self.hands.stays(),
             ToHeart::News(input) => {
                 // These come by its main loop. A thousand of them may stand before the answer to our question.

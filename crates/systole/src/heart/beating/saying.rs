@@ -27,7 +27,10 @@ impl Heart {
             self.keeping.said(wait::monotonic_ns());
         }
         match message::encode(message, &stamp) {
-            Ok(frame) => {
+            Ok(mut frame) => {
+                if is_beat && let Some(remarks) = self.observer.remarks(&self.core) {
+                    systole_wire::remarks::add(&mut frame, &remarks);
+                }
                 let weight = match message.body {
                     _ if is_beat => Weight::Beat,
                     // A Heartbeat asks for every number that it misses.

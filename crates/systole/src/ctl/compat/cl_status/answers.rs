@@ -32,6 +32,7 @@ fn with_pings(status: &Status) -> Status {
     let mut all = status.clone();
     all.nodes.extend(status.pings.iter().map(|ping| NodeStatus {
         silence: None,
+        version: None,
         name: ping.name.clone(),
         me: false,
         state: if ping.alive { NodeState::Ping } else { NodeState::Dead },

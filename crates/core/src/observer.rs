@@ -1,0 +1,207 @@
+//! What people want to know and no decision needs: since when a group runs or is down, what it waits for, which version a peer has.
+//! The observer reads the cluster and stands outside it, so a recording plays the same without it.
+//! Not here: the periods of one group (track.rs), the spelling of remarks (systole-wire).
+
+mod track;
+
+use crate::beat::{ClaimState, Fitness};
+use crate::cluster::Cluster;
+use crate::group::State;
+use crate::message::Message;
+use crate::names::{Generation, GroupId, NodeName};
+use crate::peer::{Peer, Presence};
+use crate::status::{Period, Status, Wait};
+use crate::time::{Moment, ms};
+use crate::wire::{Known, Wire};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use track::{End, Track};
+
+/// Most periods in one beat. A serial link has to carry them, so more groups take turns.
+pub const PERIODS_MAX: usize = 8;
+/// A peer that may lack the periods is told each of them this often, because beats get lost.
+const REPEATS: usize = 3;
+/// Otherwise they are told once in this time.
+const ROUND: Duration = Duration::from_secs(10);
+
+/// What some beats carry for the observer of the other node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Remarks {
+    /// Of the sender's program.
+    pub version: String,
+    /// Of groups that the sender serves, or that are down.
+    pub periods: Vec<(GroupId, Period)>,
+}
+
+/// The periods at one moment, for the next daemon on this machine. A boot makes them void.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Periods {
+    at: Moment,
+    groups: Vec<(GroupId, Period)>,
+}
+
+#[derive(Debug)]
+pub struct Observer {
+    version: String,
+    /// In the order of the cluster's groups.
+    tracks: Vec<Track>,
+    /// Each holds for one life of a peer: the next one may be an older program.
+    versions: BTreeMap<NodeName, (Option<Generation>, String)>,
+    /// The lives of the peers that hear us.
+    listeners: Vec<Option<Generation>>,
+    /// How many of the next beats carry remarks, and whose turn it is.
+    owed: usize,
+    turn: usize,
+    next_round: Moment,
+}
+
+impl Observer {
+    pub fn new(cluster: &Cluster, version: &str) -> Observer {
+        Observer {
+            version: version.to_owned(),
+            tracks: vec![Track::default(); cluster.groups.len()],
+            versions: BTreeMap::new(),
+            listeners: Vec::new(),
+            owed: 0,
+            turn: 0,
+            next_round: cluster.clock.now,
+        }
+    }
+
+    /// To be called after every input.
+    pub fn observe(&mut self, cluster: &Cluster) {
+        let mut kept = false;
+        for (index, track) in self.tracks.iter_mut().enumerate() {
+            kept |= follow(track, cluster, index);
+        }
+        let listeners = || cluster.peers.values().map(|peer| peer.life.generation.filter(|_| peer.life.proof.given));
+        if kept || !listeners().eq(self.listeners.iter().copied()) {
+            self.listeners = listeners().collect();
+            self.owed = REPEATS * self.beats_of_a_round();
+        }
+    }
+
+    fn beats_of_a_round(&self) -> usize {
+        self.tracks.len().div_ceil(PERIODS_MAX).max(1)
+    }
+
+    /// What the beat that is about to leave shall carry.
+    pub fn remarks(&mut self, cluster: &Cluster) -> Option<Remarks> {
+        if self.owed == 0 && self.next_round <= cluster.clock.now {
+            self.owed = self.beats_of_a_round();
+        }
+        self.owed = self.owed.checked_sub(1)?;
+        self.next_round = cluster.clock.now + ROUND;
+        self.turn = (self.turn + 1) % self.beats_of_a_round();
+        let periods = self.first_hand(cluster).skip(self.turn * PERIODS_MAX).take(PERIODS_MAX).collect();
+        Some(Remarks { version: self.version.clone(), periods })
+    }
+
+    /// All periods except those of groups that a peer serves: it knows them better.
+    fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, Period)> {
+        let all = cluster.groups.iter().zip(&self.tracks);
+        let all = all.filter_map(|(group, track)| Some((group.settings.id, track.period(cluster.clock.now)?)));
+        all.filter(|(_, period)| period.on.as_ref().is_none_or(|on| *on == cluster.settings.me))
+    }
+
+    /// Takes the remarks of a beat that the cluster has just heard, unless it did not believe that beat.
+    pub fn hear(&mut self, cluster: &Cluster, beat: &Message, remarks: Remarks) {
+        let believed = |peer: &Peer| {
+            peer.is_alive() && peer.life.generation == beat.generation && Some(peer.life.beat_number) == beat.sequence
+        };
+        if !cluster.peers.get(&beat.from).is_some_and(believed) {
+            return;
+        }
+        self.versions.insert(beat.from.clone(), (beat.generation, remarks.version));
+        for (group, period) in remarks.periods {
+            if let Some(index) = cluster.index_of(group) {
+                self.tracks[index].hear(period, cluster.clock.now);
+            }
+        }
+    }
+
+    /// What the next daemon should know, if that has changed since the last call.
+    pub fn changed(&mut self, cluster: &Cluster) -> Option<Periods> {
+        let changed = self.tracks.iter_mut().fold(false, |any, track| any | track.take_change());
+        changed.then(|| Periods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
+    }
+
+    /// Takes what the previous daemon knew. It counts only before hands has looked at the groups.
+    pub fn recall(&mut self, cluster: &Cluster, Periods { at, groups }: Periods) {
+        for (group, period) in groups.into_iter().filter(|_| at <= cluster.life.started) {
+            let unlooked = |index: &usize| matches!(cluster.groups[*index].state, State::Unlooked);
+            if let Some(index) = cluster.index_of(group).filter(unlooked) {
+                self.tracks[index].recall(period, at);
+            }
+        }
+    }
+
+    /// Adds what it knows to the status that the cluster has just given.
+    pub fn complete(&self, cluster: &Cluster, status: &mut Status) {
+        for (index, (group, track)) in status.groups.iter_mut().zip(&self.tracks).enumerate() {
+            group.starting.extend(track.on_trial().cloned());
+            let fits = |period: &Period| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
+            group.period = track.period(cluster.clock.now).filter(fits);
+            group.waits = wait(cluster, index).filter(|_| group.owners.is_empty());
+        }
+        for node in &mut status.nodes {
+            let life = cluster.peers.get(&node.name).and_then(|peer| peer.life.generation);
+            let told = self.versions.get(&node.name).filter(|(told_in, _)| *told_in == life);
+            node.version = if node.me { Some(&self.version) } else { told.map(|(_, version)| version) }.cloned();
+        }
+    }
+}
+
+/// Brings the track of a group up to date. True when the group turns out to run although no start was seen.
+fn follow(track: &mut Track, cluster: &Cluster, index: usize) -> bool {
+    let (group, me, now) = (&cluster.groups[index], &cluster.settings.me, cluster.clock.now);
+    let id = group.settings.id;
+    let ailing = group.hold().is_some_and(|hold| hold.ailing.is_some());
+    let node_in = |state| {
+        let peer = || cluster.peers.values().find(|peer| peer.claim(id).is_some_and(|claim| claim.state == state));
+        if group.here() == state && !ailing { Some(me) } else { peer().map(|peer| &peer.name) }
+    };
+    if let Some(node) = node_in(ClaimState::Running).or_else(|| cluster.old_peer().filter(|_| cluster.peer_has(index)))
+    {
+        return track.runs(node, now);
+    }
+    if matches!(group.state, State::Unlooked | State::Found(_)) {
+        return false;
+    }
+    let answered = matches!(cluster.wire(index), Known::Said(Wire::Answered { serves: None | Some(true), .. }));
+    if answered || cluster.life.is_leaving() {
+        track.loses_sight();
+        return false;
+    }
+    let starter = node_in(ClaimState::Starting);
+    track.is_down(starter, now, |node| {
+        let peer = cluster.peers.get(node);
+        let fitness = peer.map_or_else(|| Some(cluster.fitness(index)), |peer| Some(peer.claim(id)?.fitness));
+        let last_beat = peer.filter(|peer| !peer.is_alive()).and_then(|peer| peer.heard.last);
+        End { at: last_beat.unwrap_or(now), failed: starter == Some(node) || fitness == Some(Fitness::Failed) }
+    });
+    false
+}
+
+/// What keeps this node from starting a group, if time alone ends it.
+fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
+    let group = &cluster.groups[index];
+    let left_ms = |until: Moment| Some(ms(until.since(cluster.clock.now))).filter(|left| *left > 0);
+    if cluster.is_maintained(group.settings.id) || cluster.is_kept_off_by_wire(index) {
+        return None;
+    }
+    if group.here() != ClaimState::Want {
+        return Some(Wait::Retry { left_ms: left_ms(cluster.tried_again_at(index)?)? });
+    }
+    let peer = cluster.peers.values().next().filter(|_| cluster.peers.len() == 1)?;
+    let verdict = match peer.presence {
+        _ if peer.is_blocked(group.settings.id) => return None,
+        Presence::NeverHeard => peer.heard.silence.reaches(peer.first_patience(cluster.settings.timing)),
+        Presence::Dead(_) => cluster.clock.now,
+        Presence::Alive { .. } | Presence::Left => return None,
+    };
+    // Silence counts only after a link has had carrier for a deadtime (group/safety.rs).
+    let listened = cluster.media.connected_since? + cluster.deadtime();
+    Some(Wait::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened))? })
+}

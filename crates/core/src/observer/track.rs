@@ -1,0 +1,139 @@
+//! The periods of one group: it is served by one node, or it is down. A try does not end a period of being down.
+//! Not here: reading the cluster (observer.rs).
+
+use crate::names::NodeName;
+use crate::status::Period;
+use crate::time::{Moment, ms};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// A run that fails sooner is a relapse. The usual check comes every ten seconds.
+const SHORT: Duration = Duration::from_secs(15);
+/// After this many relapses in a row the next run is on trial.
+const LOOP: u32 = 2;
+/// A run on trial counts once it has outlasted the longest relapse by this much.
+const MARGIN: Duration = Duration::from_secs(3);
+/// Two nodes that differ by less speak of the same moment.
+const SAME_MS: u64 = 2000;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Track {
+    /// The present period as it was at that moment. It may have begun before this machine's clock did.
+    period: Option<(Period, Moment)>,
+    run: Option<Run>,
+    /// The node that was starting the group at the last look.
+    starter: Option<NodeName>,
+    relapses: Relapses,
+    changed: bool,
+}
+
+/// A node says that the group runs there.
+#[derive(Debug, Clone)]
+struct Run {
+    on: NodeName,
+    began: Moment,
+    trial_ends: Option<Moment>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Relapses {
+    count: u32,
+    on: BTreeSet<NodeName>,
+    longest: Duration,
+}
+
+/// How a run ended.
+pub(super) struct End {
+    pub(super) at: Moment,
+    pub(super) failed: bool,
+}
+
+impl Track {
+    pub(super) fn period(&self, now: Moment) -> Option<Period> {
+        let (period, at) = self.period.as_ref()?;
+        Some(Period { for_ms: period.for_ms.saturating_add(ms(now.since(*at))), ..period.clone() })
+    }
+
+    pub(super) fn on_trial(&self) -> Option<&NodeName> {
+        self.run.as_ref().filter(|run| run.trial_ends.is_some()).map(|run| &run.on)
+    }
+
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.changed)
+    }
+
+    fn is_on(&self, node: Option<&NodeName>) -> bool {
+        self.period.as_ref().is_some_and(|(period, _)| period.on.as_ref() == node)
+    }
+
+    fn begin(&mut self, on: Option<&NodeName>, exact: bool, at: Moment) {
+        (self.period, self.changed) = (Some((Period { on: on.cloned(), for_ms: 0, exact }, at)), true);
+    }
+
+    /// The group runs on that node. True when that is new and no start was seen.
+    pub(super) fn runs(&mut self, node: &NodeName, now: Moment) -> bool {
+        if let Some(run) = self.run.as_mut().filter(|run| run.on == *node) {
+            let began = run.began;
+            if run.trial_ends.take_if(|end| *end <= now).is_some() {
+                self.begin(Some(node), true, began);
+            }
+            return false;
+        }
+        let started = self.starter.take().as_ref() == Some(node);
+        let loops = self.relapses.count >= LOOP && self.relapses.on.contains(node) && self.is_on(None);
+        let trial_ends = loops.then(|| now + self.relapses.longest + MARGIN);
+        self.run = Some(Run { on: node.clone(), began: now, trial_ends });
+        // A group that ran on through a restart of the daemon keeps its recalled period.
+        if !loops && !self.is_on(Some(node)) {
+            self.begin(Some(node), started, now);
+        }
+        !started
+    }
+
+    /// The group runs nowhere. `end` says how its run on a node ended.
+    pub(super) fn is_down(&mut self, starter: Option<&NodeName>, now: Moment, end: impl FnOnce(&NodeName) -> End) {
+        self.starter = starter.cloned();
+        let ended = self.run.take().map(|run| {
+            let End { at, failed } = end(&run.on);
+            let lasted = at.since(run.began);
+            if failed && lasted < SHORT {
+                self.relapses.count = self.relapses.count.saturating_add(1);
+                self.relapses.on.insert(run.on);
+                self.relapses.longest = self.relapses.longest.max(lasted);
+            } else {
+                self.relapses = Relapses::default();
+            }
+            at
+        });
+        if !self.is_on(None) {
+            self.begin(None, ended.is_some(), ended.unwrap_or(now));
+        }
+    }
+
+    /// The group may run where this node cannot see it.
+    pub(super) fn loses_sight(&mut self) {
+        *self = Track { changed: self.changed || self.period.is_some(), ..Track::default() };
+    }
+
+    /// Takes a peer's word about the present period where it knows more.
+    pub(super) fn hear(&mut self, theirs: Period, now: Moment) {
+        let Some(ours) = self.period(now).filter(|ours| ours.on == theirs.on) else { return };
+        let better = match (ours.exact, theirs.exact) {
+            (true, false) => false,
+            (false, true) => true,
+            (false, false) => theirs.for_ms.saturating_sub(ours.for_ms) > SAME_MS,
+            // The peer saw a later change, which we missed.
+            (true, true) => ours.for_ms.saturating_sub(theirs.for_ms) > SAME_MS,
+        };
+        if better {
+            (self.period, self.changed) = (Some((theirs, now)), true);
+        }
+    }
+
+    pub(super) fn recall(&mut self, period: Period, at: Moment) {
+        self.period.get_or_insert((period, at));
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,39 @@
+//! Heart's side of the observer: remarks in beats, periods for the next daemon, names and periods in a status.
+//! Not here: what is observed (systole-core, observer).
+
+use super::Heart;
+use crate::bridge::ToHands;
+use systole_core::observer::Remarks;
+use systole_core::{Answer, AskId, Input, LinkName, Message};
+
+/// Periods go to hands at most this often: a thousand groups may change one after the other.
+const PAUSE_NS: u64 = 500_000_000;
+
+impl Heart {
+    pub(super) fn hear_message(&mut self, link: LinkName, message: Message, remarks: Option<Remarks>) {
+        let remarked = remarks.map(|remarks| (message.clone(), remarks));
+        self.feed(Input::Heard { link, message });
+        if let Some((beat, remarks)) = remarked {
+            self.observer.hear(&self.core, &beat, remarks);
+        }
+    }
+
+    pub(super) fn answer(&mut self, id: AskId, mut answer: Answer) {
+        if let Answer::Status(status) = &mut answer {
+            self.observer.complete(&self.core, status);
+            status.groups.iter_mut().for_each(|group| group.name = self.labels.get(&group.key).cloned());
+        }
+        self.hands.say(&ToHands::Answer { id, answer });
+    }
+
+    /// Has hands keep the periods that changed. Before it is ready it has not read those of the previous daemon.
+    pub(super) fn keep_periods(&mut self) {
+        if self.ready
+            && (self.moment_ns >= self.periods_due_ns || self.farewell_ns.is_some())
+            && let Some(periods) = self.observer.changed(&self.core)
+        {
+            self.periods_due_ns = self.moment_ns + PAUSE_NS;
+            self.hands.say(&ToHands::RememberPeriods(periods));
+        }
+    }
+}

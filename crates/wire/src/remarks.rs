@@ -1,0 +1,75 @@
+//! The field `sy_info` of a beat: `v=VERSION [r=GROUP/AGE[+]]... [d=GROUP/AGE[+]]...`.
+//! Not here: what remarks mean (systole-core, observer).
+//!
+//! `r`: the sender has served the group for AGE milliseconds. `d`: the group has been down that long. `+`: or longer. Numbers and
+//! text are spelled as in `sy`. Older nodes pass over an unknown field, while a new version of `sy` would make them ask for an
+//! upgrade. No decision depends on remarks, so a word that is not understood is skipped and never costs the beat.
+
+use crate::beat::{eight_digits, free_text, hex, push_free_text};
+use crate::frame::{Frame, Value};
+use crate::verified::Verified;
+use std::fmt::Write as _;
+use systole_core::observer::{PERIODS_MAX, Remarks};
+use systole_core::status::Period;
+use systole_core::{GroupId, NodeName};
+
+const FIELD: &str = "sy_info";
+
+/// Adds remarks to the frame of a beat. A frame that has no room left goes without them.
+pub fn add(frame: &mut Frame, remarks: &Remarks) {
+    let _ = frame.push(FIELD, Value::Text(encode(remarks).as_bytes()));
+}
+
+/// The remarks in a frame, if it has any.
+pub fn read(frame: &Verified<Frame>) -> Option<Remarks> {
+    let text = |name| match frame.get().get(name)? {
+        Value::Text(text) => std::str::from_utf8(text).ok(),
+        Value::Binary(_) => None,
+    };
+    decode(text(FIELD)?, &NodeName::new(text("src")?).ok()?)
+}
+
+fn encode(remarks: &Remarks) -> String {
+    let mut out = String::from("v=");
+    push_free_text(&mut out, &remarks.version);
+    for (GroupId(group), Period { on, for_ms, exact }) in &remarks.periods {
+        let (word, longer) = (if on.is_some() { 'r' } else { 'd' }, if *exact { "" } else { "+" });
+        let _ = write!(out, " {word}={group:08x}/{for_ms:x}{longer}");
+    }
+    out
+}
+
+fn decode(text: &str, sender: &NodeName) -> Option<Remarks> {
+    let period = |word: &str| {
+        let (on, value) = match word.split_once('=')? {
+            ("r", value) => (Some(sender.clone()), value),
+            ("d", value) => (None, value),
+            _ => return None,
+        };
+        let (group, age) = value.split_once('/')?;
+        let (age, exact) = age.strip_suffix('+').map_or((age, true), |age| (age, false));
+        Some((GroupId(eight_digits(group)?), Period { on, for_ms: hex(age)?, exact }))
+    };
+    let mut words = text.split(' ');
+    let version = free_text(words.next()?.strip_prefix("v=")?)?;
+    Some(Remarks { version, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn remarks_come_back_and_unknown_words_are_skipped() {
+        let a = NodeName::new("a").unwrap();
+        let runs = Period { on: Some(a.clone()), for_ms: 7_200_000, exact: true };
+        let down = Period { on: None, for_ms: 0, exact: false };
+        let remarks = Remarks { version: "0.2.0+7".into(), periods: vec![(GroupId(1), runs), (GroupId(2), down)] };
+        let text = "v=0.2.0%2b7 r=00000001/6ddd00 d=00000002/0+";
+        assert_eq!(encode(&remarks), text);
+        assert_eq!(decode(&format!("{text} x=1 r=3/4 d= r"), &a), Some(remarks));
+        assert_eq!(decode("v=%1b", &a), None, "no escape reaches a terminal");
+        assert_eq!(decode(&format!("v=1{}", " d=00000002/0".repeat(99)), &a).unwrap().periods.len(), PERIODS_MAX);
+    }
+}
