@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Finished, Logs, Node, Process, Seen, Status, Stop, Turn, Wiring};
 
-pub use systole_lab::{ADDRESS, signal};
+pub use systole_lab::{ADDRESS, CLIENT, signal};
 
 pub const DEADTIME: Duration = Duration::from_secs(2);
 pub const INITDEAD: Duration = Duration::from_secs(4);
