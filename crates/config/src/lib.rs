@@ -45,7 +45,7 @@ pub use configuration::{
 };
 pub use diagnostic::{Diagnostic, FileKind, Fix, Place, Severity};
 pub use edited::{Edited, edited};
-pub use extension::notify::Receiver;
+pub use extension::notify::{Hook, HookFormat, Receiver};
 pub use extension::table::{EXTENSIONS, Extension, Place as ExtensionPlace};
 pub use fix::{Fixed, FixedFile, fix};
 pub use nodes::find as find_node;

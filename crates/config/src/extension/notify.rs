@@ -1,6 +1,10 @@
 //! `#@ notify`: who is told when something happens, by mail or by a web hook.
 //! Not here: what is told, and how it gets there (systole, hands/notices).
 
+mod hook;
+
+pub use hook::{Hook, HookFormat};
+
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::words::Word;
 use serde::{Deserialize, Serialize};
@@ -14,20 +18,14 @@ const RECEIVERS: usize = 16;
 #[serde(rename_all = "snake_case")]
 pub enum Receiver {
     Mail(String),
-    /// Gets JSON by POST.
-    Hook(String),
+    Hook(Hook),
 }
 
 impl fmt::Display for Receiver {
-    /// Leaves out the path of a web hook, which is its secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Receiver::Mail(address) => f.write_str(address),
-            Receiver::Hook(url) => {
-                let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-                let place = rest.split(['/', '?', '#']).next().unwrap_or_default();
-                write!(f, "{scheme}://{}", place.rsplit('@').next().unwrap_or_default())
-            }
+            Receiver::Hook(hook) => hook.fmt(f),
         }
     }
 }
@@ -45,11 +43,14 @@ pub(super) fn ha_cf(
         found.push(page.at(Severity::Error, "missing-value", &word.span, message).label("who?").note(example));
         return None;
     }
-    let faults = found.len();
     let mut all = Vec::new();
     for value in values {
         match receiver(value.text.trim_end_matches([',', ';'])) {
-            Ok(receiver) => all.push(receiver),
+            Ok(receiver) => {
+                let warning = |why| page.at_masked(Severity::Warning, "bad-value", &value.span, why);
+                found.extend(doubt(&receiver).map(warning));
+                all.push(receiver);
+            }
             Err(why) => {
                 // The line may hold the secret of a web hook.
                 let message = format!("`#@ notify` tells nobody here: {why}");
@@ -57,24 +58,37 @@ pub(super) fn ha_cf(
             }
         }
     }
-    (found.len() == faults).then_some(all)
+    (all.len() == values.len()).then_some(all)
 }
 
 fn receiver(word: &str) -> Result<Receiver, &'static str> {
-    let scheme = word.split_once(':').map(|(scheme, _)| scheme.to_ascii_lowercase());
-    match scheme.as_deref() {
-        Some("http" | "https") => {
-            let rest = word.split_once("://").map_or("", |(_, rest)| rest);
-            let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
-            let plain = word.chars().all(|c| !c.is_control() && !matches!(c, '"' | '\\' | '<' | '>' | '{' | '}'));
-            if host.is_empty() || !plain {
-                return Err("a web hook is https://HOST/PATH");
-            }
-            Ok(Receiver::Hook(word.to_owned()))
+    let Some((scheme, rest)) = word.split_once(':') else { return mail(word) };
+    let hook = |url| Hook::parse(url).ok_or("a web hook is https://HOST/PATH");
+    if let Some((name, url)) = word.split_once(['=', '+', ':'])
+        && let Some(format) = HookFormat::named(name)
+    {
+        let hook = hook(url).or(Err("the format is followed by the whole address, as in ntfy=https://HOST/TOPIC"))?;
+        return Ok(Receiver::Hook(Hook { format, ..hook }));
+    }
+    match scheme.to_ascii_lowercase().as_str() {
+        "http" | "https" => hook(word).map(Receiver::Hook),
+        "mailto" => mail(rest),
+        named if named.contains('=') => {
+            Err("the formats are slack, mattermost, teams, googlechat, discord, telegram, ntfy, gotify and json")
         }
-        Some("mailto") => mail(word.split_once(':').map_or("", |(_, address)| address)),
-        Some(_) => Err("it takes mail addresses, and web hooks that begin with http:// or https://"),
-        None => mail(word),
+        _ => Err("it takes mail addresses, and web hooks that begin with http:// or https://"),
+    }
+}
+
+/// Why a notice would hardly reach this receiver. It is no error, because released versions start with such a line.
+fn doubt(receiver: &Receiver) -> Option<String> {
+    match receiver {
+        Receiver::Hook(hook) => Some(format!("{hook} will refuse every notice: it wants {}", hook.incomplete()?)),
+        Receiver::Mail(user) => {
+            let name = user.trim_end_matches('=');
+            HookFormat::named(name)?;
+            Some(format!("this sends mail to the user {user}; a format is written without a blank: {name}=https://..."))
+        }
     }
 }
 
@@ -106,6 +120,47 @@ mod tests {
             ["", "@example.org", "a@", "a@b@c", "ftp://x/y", "https://", "https:///path", "https://x/\"y", "a/b"]
         {
             assert!(receiver(word).is_err(), "{word}: {:?}", receiver(word));
+        }
+    }
+
+    #[test]
+    fn the_format_comes_from_the_address_or_from_a_word() {
+        use HookFormat::*;
+        for (word, format) in [
+            ("https://hooks.slack.com/services/T0/B0/x", Slack),
+            ("https://hooks.slack.com/triggers/T0/1/x", Json),
+            ("https://chat.example.org/hooks/abcdefghijklmnopqrstuvwxy1", Mattermost),
+            ("https://chat.example.org/hooks/deploy", Json),
+            ("https://prod-1.westus.logic.azure.com:443/workflows/x?sp=%2Frun&sig=x", Teams),
+            ("https://x.environment.api.powerplatform.com:443/powerautomate/x", Teams),
+            ("https://chat.googleapis.com/v1/spaces/x/messages?key=x&token=x", GoogleChat),
+            ("https://Discord.com/api/webhooks/1/x", Discord),
+            ("https://notdiscord.com/api/webhooks/1/x", Json),
+            ("https://api.telegram.org/bot1:x/sendMessage?chat_id=-1", Telegram),
+            ("https://me:pass@ntfy.sh/x", Ntfy),
+            ("https://ntfy.sh/x?template=yes", Json),
+            ("https://push.example.org/message?token=x", Gotify),
+            ("Google-Chat=http://[::1]:80/x?a=b", GoogleChat),
+            ("ntfy:https://push.example.org/x", Ntfy),
+            ("json=https://ntfy.sh/x", Json),
+        ] {
+            let read = receiver(word);
+            let right = |hook: &Hook| hook.format == format && word.ends_with(&hook.url());
+            assert!(matches!(&read, Ok(Receiver::Hook(hook)) if right(hook)), "{word}: {read:?}");
+            assert_eq!(read.map(|read| doubt(&read)), Ok(None));
+        }
+        assert_eq!(receiver("slack+ops@example.org"), Ok(Receiver::Mail("slack+ops@example.org".into())));
+        let unknown = receiver("slak=https://x/y").err().unwrap_or_default();
+        assert!(HookFormat::ALL.iter().all(|(name, _)| unknown.contains(name)), "{unknown}");
+    }
+
+    #[test]
+    fn half_an_address_is_a_warning_without_its_secret() {
+        for word in
+            ["https://api.telegram.org/botsecret/sendMessage", "gotify=https://x/secret", "https://ntfy.sh/", "ntfy"]
+        {
+            let said = receiver(word).ok().and_then(|read| doubt(&read));
+            assert!(said.is_some_and(|said| !said.contains("secret")), "{word}");
         }
     }
 }

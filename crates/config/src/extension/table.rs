@@ -99,7 +99,7 @@ pub const EXTENSIONS: &[Extension] = &[
         Place::HaCf,
         "notify",
         "#@ notify ops@example.org https://chat.example.org/hook",
-        "these are told, once for each thing that happens: mail addresses, and web hooks, which get JSON by POST",
+        "mail addresses and web hooks that get the notices; chat services are known by their address, or named: `ntfy=https://...`",
     ),
     free(Place::Services, "monitor", "#@ monitor 10s", "how often services are asked; `off`: nothing is watched"),
     free(

@@ -28,7 +28,7 @@ pub struct DrillArgs {
     /// Only say what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before it begins
+    /// Ask nothing: neither whether to begin, nor whether the test notice was seen
     #[arg(long, short)]
     yes: bool,
 }
@@ -74,8 +74,8 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8, Failure> {
         println!("nothing was done");
         return Ok(exit::REFUSED);
     }
+    let heard = drill.notices().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
     drill.begin().map_err(|error| refused(error.to_string()))?;
-    let heard = drill.notices();
     let moved = steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step));
     moved.map_err(|why| (exit::REFUSED, why))?;
     let after = look(paths)?;
@@ -146,10 +146,25 @@ fn agreed() -> Result<bool, Failure> {
             "refused: nobody is there who could agree; for a script: systole drill --yes".to_owned(),
         ));
     }
-    print!("Visitors wait twice for as long as a planned move takes. Begin? [y/N] ");
+    Ok(yes("Visitors wait twice for as long as a planned move takes. Begin?"))
+}
+
+/// A mailer or a chat service may accept a message and drop it later. Only the reader knows.
+fn was_seen() -> bool {
+    let seen = yes("Do you see the test notice in each of these places?");
+    if !seen {
+        println!(
+            "for mail, look at the spam folder and the mail log; for a chat, name its format: #@ notify teams=https://..."
+        );
+    }
+    seen
+}
+
+fn yes(question: &str) -> bool {
+    print!("{question} [y/N] ");
     let _ = std::io::stdout().flush();
     let mut answer = String::new();
     // An end of the input is a no.
     let _ = std::io::stdin().read_line(&mut answer);
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use systole_core::{Ask, NodeName};
 use systole_sys::signals::{Signal, Signals};
 
-/// A data base may take minutes to start; who waits sees what it is about.
+/// A data base may take minutes to start.
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);
-/// The way back is tried for so long, also while the daemon is being started again.
+/// The way back is tried this long, also while the daemon is being started again.
 const BACK_WITHIN: Duration = Duration::from_secs(180);
 const AGAIN: Duration = Duration::from_secs(2);
 
@@ -33,7 +33,7 @@ impl fmt::Display for Step {
 
 pub struct Drill<'a> {
     paths: &'a Paths,
-    /// From when on whoever wants no more waits until what has begun is taken back.
+    /// Once these are caught, an interruption waits until the group is back.
     signals: Option<Signals>,
 }
 
@@ -51,13 +51,13 @@ impl Drill<'_> {
         Ok(())
     }
 
-    /// Sends a test notice; true when everybody got it.
-    pub fn notices(&self) -> bool {
+    /// Sends a test notice. Gives the number of receivers if all have accepted it.
+    pub fn notices(&self) -> Option<usize> {
         let told = match Client::of(self.paths).ask(TestNotices) {
             Ok(told) => told,
             Err(error) => {
                 println!("the notices could not be tried: {error}");
-                return false;
+                return None;
             }
         };
         if told.is_empty() {
@@ -69,7 +69,7 @@ impl Drill<'_> {
                 Some(why) => println!("the test notice did not reach {}: {}", clean(&one.to, 300), clean(why, 1000)),
             }
         }
-        told.iter().all(|one| one.why.is_none())
+        told.iter().all(|one| one.why.is_none()).then_some(told.len())
     }
 
     /// # Errors
@@ -92,7 +92,7 @@ impl Drill<'_> {
     }
 
     /// # Errors
-    /// Where it could not go back. From then on that is the matter of whoever is told so: it is written down no longer, or a daemon
+    /// Where it could not go back. The way back is then forgotten, or a daemon
     /// that is restarted much later would move it.
     pub fn go_back(&mut self, book: &mut Book, back: &WayBack) -> Result<(), String> {
         let begun = Instant::now();

@@ -16,7 +16,7 @@ mod smtp;
 
 /// A mail that is not handed over by then is given up.
 const LIMIT: Duration = Duration::from_secs(30);
-/// A group that fails again and again is tried again every few seconds: so many notices within the window are news, more
+/// A group that fails again and again is tried again every few seconds: this many notices within the window are news, more
 /// would only fill a mailbox.
 const NOTICES: usize = 12;
 const WINDOW: Duration = Duration::from_secs(600);
@@ -181,8 +181,10 @@ async fn sendmail(mailer: &Mailer, letter: &Letter, recipients: &[String]) -> Re
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).current_dir("/");
     let mut child = command.process_group(0).kill_on_drop(true).spawn().map_err(refused)?;
     if let Some(mut input) = child.stdin.take() {
+        // A program gets the line ends of Unix and adds the CR itself.
+        let text = letter.text.replace("\r\n", "\n");
         // A mailer that refuses without reading breaks the pipe; its exit code tells more than that error.
-        let _ = input.write_all(letter.text.as_bytes()).await;
+        let _ = input.write_all(text.as_bytes()).await;
     }
     let status = child.wait().await.map_err(refused)?;
     let words = || crate::hands::agent::process::exit_words(status);

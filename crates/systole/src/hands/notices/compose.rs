@@ -4,21 +4,27 @@
 use super::gather::Happened;
 use super::ledger::Telling;
 use super::title::title;
+use crate::exit;
 use crate::hands::news::{Fact, Words};
 use crate::protocol::Found;
+use crate::text::clean;
 use crate::time::Local;
 use crate::verdict;
 use serde::Serialize;
 use std::fmt::Write as _;
 use systole_core::{Event, NodeName, Status};
 
-/// What is amiss with hundreds of groups would go through no line of curl, and nobody would read it.
+/// Nobody reads more troubles. With these limits in bytes a notice also fits one option of curl (100 KiB) and one variable of a
+/// script (128 KiB).
 const TROUBLES: usize = 30;
+const TROUBLE: usize = 500;
+const TITLE: usize = 400;
+const TEXT: usize = 8000;
 
 /// As a web hook gets it; keys are only ever added.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Notice {
-    /// All of it for people; chat programs show this field.
+    /// All of it for people, with the title as its first line.
     pub text: String,
     pub title: String,
     /// The node that tells it.
@@ -40,20 +46,53 @@ pub struct Told {
     pub text: String,
 }
 
+impl Notice {
+    /// The text below the title.
+    pub fn details(&self) -> &str {
+        self.text.split_once('\n').map_or("", |(_, rest)| rest.trim_matches('\n'))
+    }
+
+    /// A service is down: that is worth waking somebody.
+    pub fn is_urgent(&self) -> bool {
+        self.exit == Some(exit::DOWN)
+    }
+}
+
+/// Cuts the text of a notice to `most` bytes. Its longest lists lose lines from the middle, so cause and outcome stay.
+pub fn shortened(text: &str, most: usize) -> String {
+    let written = |(lines, cut): &(Vec<&str>, usize)| {
+        let (mut lines, gap) = (lines.clone(), format!("  ({cut} lines left out)"));
+        if *cut > 0 {
+            lines.insert(lines.len() / 2 + 1, &gap);
+        }
+        lines.join("\n")
+    };
+    let mut paragraphs: Vec<(Vec<&str>, usize)> =
+        text.split("\n\n").map(|one| (one.split('\n').collect(), 0)).collect();
+    loop {
+        let text = paragraphs.iter().map(written).collect::<Vec<_>>().join("\n\n");
+        let lists = paragraphs.iter_mut().filter(|(lines, _)| text.len() > most && lines.len() > 1);
+        let Some((lines, cut)) = lists.max_by_key(|list| written(list).len()) else { return text };
+        lines.remove(lines.len().div_ceil(2));
+        *cut += 1;
+    }
+}
+
 /// Puts it into words.
 pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: &Words, at_ms: u64) -> Notice {
     let me = &words.me;
     let mut troubles = status.map(|status| verdict::found::troubles(status, 0, found)).unwrap_or_default();
-    // A remark is for who looks by day.
+    // A remark can wait until somebody looks.
     troubles.retain(|trouble| trouble.code > 0);
     let exit = status.map(|_| verdict::worst(&troubles));
     let todo = telling.batch.events.iter().filter_map(|one| compare(one, words));
-    let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| words.plain(&trouble.text))).collect();
+    let mut troubles: Vec<String> =
+        todo.chain(troubles.iter().map(|trouble| clean(&words.plain(&trouble.text), TROUBLE))).collect();
     if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {
         troubles.truncate(TROUBLES);
         troubles.push(format!("and {more} more"));
     }
-    let title = title(telling, status, words);
+    let title = clean(&title(telling, status, words), TITLE);
     let mut text = format!("{title}\n");
     if !telling.batch.events.is_empty() {
         let _ = writeln!(text, "\nWhat happened, by the clock of {me}:");
@@ -78,6 +117,7 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
     }
     let _ = writeln!(text, "\nMore, on {me}: systole status, systole why, systole history");
     let events = telling.batch.events.iter().map(|one| Told { at_ms: one.at_ms, text: one.text.clone() }).collect();
+    let text = shortened(&text, TEXT);
     Notice { text, title, node: me.clone(), at_ms, exit, troubles, events, covers: telling.shared.clone() }
 }
 
@@ -95,7 +135,7 @@ fn compare(one: &Happened, words: &Words) -> Option<String> {
 /// What `systole drill` sends to see whether anybody gets it.
 pub fn trial(words: &Words, at_ms: u64) -> Notice {
     let title = format!("{}: a test of the notices; nothing has happened", words.me);
-    let text = format!("{title}\n\nWhoever reads this will be told when something does.\n");
+    let text = format!("{title}\n\nYou will be told here when something does.\n");
     bare(title, text, words, at_ms)
 }
 
@@ -105,7 +145,7 @@ pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
     let mut text = format!("{title}\n\n");
     text.extend(titles.iter().map(|title| format!("  - {title}\n")));
     let _ = writeln!(text, "\nWhat happened, on {}: systole history. How it stands: systole status", words.me);
-    bare(title, text, words, at_ms)
+    bare(title, shortened(&text, TEXT), words, at_ms)
 }
 
 fn bare(title: String, text: String, words: &Words, at_ms: u64) -> Notice {

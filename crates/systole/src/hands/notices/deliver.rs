@@ -2,7 +2,7 @@
 //! one that hangs delays no other. Not here: what is told (compose), web hooks (hook).
 
 use super::compose::{self, Notice};
-use super::hook;
+use super::hook::Curl;
 use crate::bridge::Level;
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::process::{Call, Turn, exit_words};
@@ -17,22 +17,22 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::Receiver;
+use systole_config::Hook;
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 
 /// One try.
 const WITHIN: Duration = Duration::from_secs(30);
-/// What people are told of begins so, and goes on with the receiver.
+/// The subject of a finding about a receiver begins with this.
 pub const ABOUT: &str = "notices to ";
 
-/// How long is waited for what.
+/// The pauses between tries.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
     /// Between two tries of one notice; after the last one it is given up.
     pub tries: &'static [Duration],
-    /// Until it is looked whether somebody would be reached: after the start, while all is well, and after a failure.
+    /// Until the receiver is probed: after the start, while all is well, and after a failure.
     pub first: Duration,
     pub look: Duration,
     pub again: Duration,
@@ -60,7 +60,13 @@ pub struct Around {
 /// One way.
 #[derive(Debug, Clone)]
 pub enum Way {
-    To(Receiver, Mailer),
+    Mail(String, Mailer),
+    Hook {
+        hook: Hook,
+        curl: Curl,
+        /// How many before it are on the same server. People must tell them apart without seeing their secrets.
+        twins: usize,
+    },
     Script {
         path: PathBuf,
         environment: Environment,
@@ -74,7 +80,9 @@ pub enum Way {
 impl fmt::Display for Way {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Way::To(receiver, _) => receiver.fmt(f),
+            Way::Mail(to, _) => f.write_str(to),
+            Way::Hook { hook, twins: 0, .. } => hook.fmt(f),
+            Way::Hook { hook, twins, .. } => write!(f, "{hook} (hook {} there)", twins + 1),
             Way::Script { path, .. } => path.display().fmt(f),
             #[cfg(test)]
             Way::Ear(_) => f.write_str("an ear"),
@@ -95,11 +103,11 @@ impl Way {
     pub async fn tell(&self, notice: &Notice) -> Result<(), String> {
         let way = async {
             match self {
-                Way::To(Receiver::Mail(to), mailer) => {
+                Way::Mail(to, mailer) => {
                     let recipients = [to.clone()];
                     mailto::post(mailer, notice.node.as_str(), &recipients, &notice.title, &notice.text).await
                 }
-                Way::To(Receiver::Hook(url), _) => hook::post(url, notice).await,
+                Way::Hook { hook, curl, .. } => curl.post(hook, notice).await,
                 Way::Script { path, environment, turn } => script(path, environment, turn, notice).await,
                 #[cfg(test)]
                 Way::Ear(ear) => ear.send(notice.clone()).map_err(|_| "deaf".to_owned()),
@@ -112,8 +120,8 @@ impl Way {
     async fn look(&self) -> Result<(), String> {
         let looked = async {
             match self {
-                Way::To(Receiver::Mail(_), mailer) => mailto::is_there(mailer).await,
-                Way::To(Receiver::Hook(url), _) => hook::look(url).await,
+                Way::Mail(_, mailer) => mailto::is_there(mailer).await,
+                Way::Hook { hook, curl, .. } => curl.look(hook).await,
                 Way::Script { path, .. } => match judged(path).await {
                     Verdict::Refused(why) => Err(format!("it is not run: {why}")),
                     Verdict::Run | Verdict::Absent => Ok(()),
@@ -126,7 +134,7 @@ impl Way {
     }
 
     /// Tells one notice after the other, each again until it has arrived or is given up; ends when nobody sends any more. Between
-    /// them it is looked now and then whether anybody would hear.
+    /// them it probes the receiver from time to time.
     pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notice>>, around: Around) {
         let mut post = Post { way: self, missed: Vec::new(), failed: false, around };
         let mut pause = post.around.pace.first;
@@ -168,7 +176,7 @@ impl Post {
                     format!("The notice \"{title}\" did not reach {} and is tried again: {why}", self.way),
                 );
             }
-            // Whoever ends tries a last time.
+            // A daemon that ends tries a last time.
             let _ = tokio::time::timeout(*pause, ending.wait_for(|ends| *ends)).await;
         }
     }

@@ -11,7 +11,7 @@ use systole_core::output::GroupChange;
 use systole_core::{Event, NodeName, NodeState};
 use tokio::time::Instant;
 
-/// When nothing more has happened for so long, it is over.
+/// This much quiet ends a notice.
 const QUIET: Duration = Duration::from_secs(3);
 /// What takes longer is told while it goes on.
 const LONGEST: Duration = Duration::from_secs(60);
@@ -42,7 +42,7 @@ pub struct Happened {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
     pub events: Vec<Happened>,
-    /// That stand not among them.
+    /// How many were left out.
     pub more: usize,
 }
 
@@ -142,7 +142,7 @@ impl Gather {
         }
     }
 
-    /// How long two nodes had a group that hear each other again. Whoever took it knows; the other one knows since when it could
+    /// How long two nodes had a group that hear each other again. The node that took it knows; the other one knows since when it could
     /// have been taken.
     fn both(&self, at_ms: u64, key: &str, node: &NodeName) -> Option<String> {
         if let Some(since_ms) = self.taken.get(key) {

@@ -1,75 +1,114 @@
-//! Web hooks, by curl as nobody: it has the certificates of the system, and this process needs no TLS.
-//! Not here: when one is called (deliver).
+//! Calls web hooks through curl, as the user nobody: curl has the certificates of the system, and this process needs no TLS.
+//! Not here: when one is called (deliver), what it is sent (payload).
 
 use super::compose::Notice;
+use super::payload::{Payload, payload};
 use crate::hands::agent::environment::PATH;
-use std::process::Stdio;
-use systole_config::Receiver;
-use tokio::io::AsyncWriteExt;
+use serde_json::Value;
+use std::ffi::OsString;
+use std::io;
+use std::process::{Output, Stdio};
+use systole_config::{Hook, HookFormat};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
-/// The user who has no rights anywhere.
 const NOBODY: u32 = 65534;
+/// All that curl gets of the daemon's environment.
+const PROXY: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"];
+/// Bytes of an answer that are read for its reason.
+const ANSWER: u64 = 4096;
 
-/// Only a 2xx is an arrival. Nobody follows an address that has moved: the next notice would be lost with the old one.
-///
-/// # Errors
-/// A reason for people, without the path of the hook: who knows that can write there.
-pub async fn post(url: &str, notice: &Notice) -> Result<(), String> {
-    let json = serde_json::to_string(notice).map_err(|error| error.to_string())?;
-    let more = format!("header = \"Content-Type: application/json\"\ndata-raw = \"{}\"\n", quoted(&json));
-    let answer = call(url, &more).await?;
-    let (code, moved) = answer.split_once(' ').unwrap_or((&answer, ""));
-    match code.as_bytes().first() {
-        Some(b'2') => Ok(()),
-        Some(b'3') if !moved.is_empty() => {
-            let new = Receiver::Hook(moved.to_owned());
-            Err(format!("it answers {code}, as it has moved to {new}: write its new address into ha.cf (#@ notify)"))
+#[derive(Debug, Clone, Default)]
+pub struct Curl {
+    proxy: Vec<(OsString, OsString)>,
+}
+
+impl Curl {
+    pub fn new(environment: impl IntoIterator<Item = (OsString, OsString)>) -> Curl {
+        Curl { proxy: environment.into_iter().filter(|(name, _)| PROXY.iter().any(|known| name == known)).collect() }
+    }
+
+    /// Only a 2xx is an arrival. A redirect is not followed, as most of them turn the POST into a GET.
+    ///
+    /// # Errors
+    /// A reason for people, without the secrets of the hook.
+    pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), String> {
+        let Payload { url, headers, body } = payload(hook, notice);
+        let headers: String = headers.iter().map(|header| option("header", header)).collect();
+        let (status, answer) = self.call(&url, &(headers + &option("data-raw", &body))).await?;
+        let (code, moved) = status.split_once(' ').unwrap_or((&status, ""));
+        match (Hook::parse(moved), reason(hook, &answer)) {
+            _ if code.starts_with('2') => Ok(()),
+            (Some(new), _) => Err(format!(
+                "it answers {code}, as it has moved to {new}: write its new address into ha.cf (#@ notify)"
+            )),
+            (None, Some(reason)) => Err(format!("it answers {code} ({reason})")),
+            (None, None) => Err(format!("it answers {code}")),
         }
-        _ => Err(format!("it answers {code}")),
     }
-}
 
-/// Is there anybody at that machine? What its first page says does not matter. The hook itself is left alone: some take any question for
-/// a call.
-///
-/// # Errors
-/// As [`post`].
-pub async fn look(url: &str) -> Result<(), String> {
-    call(&format!("{}/", Receiver::Hook(url.to_owned())), "head\n").await.map(drop)
-}
-
-fn quoted(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('"', "\\\"")
-}
-
-/// Gives the status, and where the answer leads. What curl is told stands on no command line.
-async fn call(url: &str, more: &str) -> Result<String, String> {
-    let words = format!(
-        "url = \"{}\"\n{more}globoff\nsilent\nshow-error\nmax-time = 20\noutput = \"/dev/null\"\nproto = \"=http,https\"\n\
-         write-out = \"%{{http_code}} %{{redirect_url}}\"\n",
-        quoted(url)
-    );
-    let mut command = Command::new("curl");
-    command.args(["-q", "--config", "-"]).env_clear().env("PATH", PATH).current_dir("/").kill_on_drop(true);
-    if rustix::process::geteuid().is_root() {
-        command.uid(NOBODY).gid(NOBODY);
+    /// Does its server answer at all? The hook itself is left alone, as some take any request for a call.
+    ///
+    /// # Errors
+    /// As [`Curl::post`].
+    pub async fn look(&self, hook: &Hook) -> Result<(), String> {
+        self.call(&format!("{hook}/"), "head\n").await.map(drop)
     }
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.spawn().map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => {
-            "web hooks are called by curl, which is not here: apt-get install curl".to_owned()
+
+    /// Gives the status with the target of a redirect, and the beginning of the answer.
+    async fn call(&self, url: &str, more: &str) -> Result<(String, String), String> {
+        let usual = "globoff\nsilent\nshow-error\nmax-time = 20\nproto = \"=http,https\"\n\
+                     write-out = \"%{stderr}%{http_code} %{redirect_url}\"\n";
+        let ended = self.run(&(option("url", url) + more + usual)).await.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                "web hooks are called by curl, which is not here: apt-get install curl".to_owned()
+            }
+            _ => format!("curl: {error}"),
+        })?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        if !ended.status.success() {
+            return Err(said.lines().next().unwrap_or("curl was killed").replace(url, "it"));
         }
-        _ => format!("curl: {error}"),
-    })?;
-    if let Some(mut input) = child.stdin.take() {
-        // One that ends without reading says why.
-        let _ = input.write_all(words.as_bytes()).await;
+        Ok((said.lines().last().unwrap_or_default().to_owned(), String::from_utf8_lossy(&ended.stdout).into_owned()))
     }
-    let ended = child.wait_with_output().await.map_err(|error| format!("curl: {error}"))?;
-    if ended.status.success() {
-        return Ok(String::from_utf8_lossy(&ended.stdout).into_owned());
+
+    /// The options go through a pipe, because everybody can read a command line.
+    async fn run(&self, options: &str) -> io::Result<Output> {
+        let mut command = Command::new("curl");
+        command.args(["-q", "--config", "-"]).current_dir("/").kill_on_drop(true);
+        command.env_clear().env("PATH", PATH).envs(self.proxy.clone());
+        if rustix::process::geteuid().is_root() {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        if let Some(mut input) = child.stdin.take() {
+            // If curl ends without reading, its own message says why.
+            let _ = input.write_all(options.as_bytes()).await;
+        }
+        let mut stdout = Vec::new();
+        if let Some(mut answer) = child.stdout.take() {
+            (&mut answer).take(ANSWER).read_to_end(&mut stdout).await?;
+            tokio::io::copy(&mut answer, &mut tokio::io::sink()).await?;
+        }
+        Ok(Output { stdout, ..child.wait_with_output().await? })
     }
-    // Its own words, but not the address with its secret.
-    Err(String::from_utf8_lossy(&ended.stderr).trim().replace(url, "it"))
+}
+
+fn option(name: &str, value: &str) -> String {
+    format!("{name} = \"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
+}
+
+/// Why a chat service refuses, in its own words: "chat not found". Nothing where they repeat a part of the address.
+fn reason(hook: &Hook, answer: &str) -> Option<String> {
+    let object: Value = serde_json::from_str(answer).unwrap_or_default();
+    let places = ["/description", "/errorDescription", "/error/message", "/message", "/error"];
+    let said = match hook.format {
+        HookFormat::Json => None,
+        HookFormat::Slack => Some(answer).filter(|code| code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')),
+        _ => places.iter().find_map(|place| object.pointer(place)?.as_str()),
+    }?;
+    let values = hook.query.iter().filter_map(|pair| pair.split('=').nth(1));
+    let mut secrets = hook.path.split('/').chain(values).flat_map(|part| part.split([':', '%']));
+    let repeats = secrets.any(|secret| secret.len() > 3 && secret != "message" && said.contains(secret));
+    (!said.is_empty() && !repeats).then(|| said.to_owned())
 }

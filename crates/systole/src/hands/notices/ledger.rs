@@ -13,14 +13,14 @@ use systole_core::{Event, NodeName, NodeState, Status};
 use tokio::time::Instant;
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// So often within an hour one subject is news by itself.
+/// Notices about one subject within an hour.
 const FEW: usize = 3;
-/// While something is down, it is looked at again after so long.
+/// While something is down, it is looked at again after this time.
 const LOOK: Duration = Duration::from_secs(5);
 /// A service that nobody has may be on its way from one node to the other, and one that somebody tries to start may be slow.
 const SURE: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(60);
-/// What fails again and again is tried each ten seconds, and runs for some of them: it is back when it has run for so long.
+/// What fails again and again is tried each ten seconds, and runs for some of them: it is back when it has run this long.
 const STEADY: Duration = Duration::from_secs(20);
 /// The same where it went down again within the hour.
 const STEADIER: Duration = Duration::from_secs(300);
@@ -149,7 +149,7 @@ impl Ledger {
         }
     }
 
-    /// Nobody serves it. It is told when that has lasted for so long.
+    /// Nobody serves it. It is told when that has lasted this long.
     fn unserved(&mut self, now: Now, key: &str, patience: Duration, telling: &mut Telling) {
         let new = || Outage { since: now.began, told: None, back: None };
         let outage = self.outages.entry(key.to_owned()).or_insert_with(new);

@@ -1,4 +1,4 @@
-//! Notices: whoever is named in ha.cf (`#@ notify`), and the script `rc.d/notice`, hears once of each thing that happens.
+//! Notices: everybody named in ha.cf (`#@ notify`), and the script `rc.d/notice`, hears once of each thing that happens.
 //! Nothing here can delay the work: events go into a queue. Not here: `MailTo` in haresources, which tells of one group.
 
 mod compose;
@@ -6,6 +6,7 @@ mod deliver;
 mod gather;
 mod hook;
 mod ledger;
+mod payload;
 mod stands;
 mod subject;
 #[cfg(test)]
@@ -27,10 +28,11 @@ use compose::Notice;
 pub use deliver::ABOUT;
 use deliver::{Around, Pace, Way};
 use gather::{Batch, Gather};
+use hook::Curl;
 use ledger::{Ledger, Now, Telling};
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::Configuration;
+use systole_config::{Configuration, Receiver as To};
 use systole_core::{Answer, Ask, Status};
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
@@ -82,7 +84,13 @@ impl Ways {
             environment: Environment::new(configuration),
             turn: Turn::default(),
         };
-        let named = configuration.notify.iter().map(|receiver| Way::To(receiver.clone(), mailer.clone()));
+        let named = configuration.notify.iter().enumerate().map(|(at, receiver)| match receiver {
+            To::Mail(to) => Way::Mail(to.clone(), mailer.clone()),
+            To::Hook(hook) => {
+                let twins = configuration.notify.iter().take(at).filter(|other| other.to_string() == hook.to_string());
+                Way::Hook { hook: hook.clone(), curl: Curl::new(std::env::vars_os()), twins: twins.count() }
+            }
+        });
         Ways { all: Arc::new(named.chain([script]).collect()), words: Arc::new(Words::new(configuration)) }
     }
 

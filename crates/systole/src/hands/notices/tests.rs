@@ -1,6 +1,7 @@
 //! What people are told, by nodes that live in virtual time and hear each other.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod chats;
 mod ways;
 
 use super::*;
@@ -86,7 +87,7 @@ impl Node {
     }
 }
 
-/// For so long; what one says to the other is heard there.
+/// Lets time pass, and carries the words between the nodes.
 async fn pass(span: Duration, alpha: &mut Node, beta: &mut Node) {
     let end = Instant::now() + span;
     while Instant::now() < end {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use systole_core::{NodeState, Status};
 use tokio::time::Instant;
 
-/// So long it is left to another node: longer than a notice takes, shorter than anybody would notice.
+/// The head start of the other node: longer than a notice takes, shorter than anybody would notice.
 const LEFT: Duration = Duration::from_secs(15);
-/// Who has just been started does not know how long a service was down; the other one may.
+/// A node that has just started does not know how long a service was down; the other one may.
 const YOUNG_MS: u64 = 300_000;
 const LEFT_BY_THE_YOUNG: Duration = Duration::from_secs(20);
 /// Words of others that are remembered: of an hour, and no more than that.

@@ -3,9 +3,12 @@
 
 use crate::time::Local;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use std::hash::{BuildHasher, RandomState};
 
 /// Bytes in one encoded word: with its frame it stays below the 75 characters that one may have.
 const ENCODED: usize = 39;
+/// SMTP refuses lines of more than 998 bytes.
+const LINE: usize = 900;
 
 /// `user@domain`, or a name alone, which is a mailbox of this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,15 +47,18 @@ impl Letter {
             encoded => encoded,
         };
         let recipients: Vec<&str> = to.iter().map(Address::as_str).collect();
+        let (unique, host) =
+            (RandomState::new().hash_one(subject), from.as_str().rsplit('@').next().unwrap_or_default());
         let mut text = format!(
             "Date: {}\r\nFrom: {name} <{}>\r\nTo: {}\r\nSubject: {}\r\nMIME-Version: 1.0\r\n\
+             Message-ID: <{unique:016x}.systole@{host}>\r\nAuto-Submitted: auto-generated\r\n\
              Content-Type: text/plain; charset=utf-8\r\n",
             Local::at(now.unsigned_abs().saturating_mul(1000)).mail(),
             from.as_str(),
             recipients.join(",\r\n "),
             words(subject)
         );
-        if body.is_ascii() {
+        if body.is_ascii() && body.lines().all(|line| line.len() < LINE) {
             text.push_str("Content-Transfer-Encoding: 7bit\r\n\r\n");
             body.lines().for_each(|line| text.extend([line, "\r\n"]));
         } else {
@@ -68,7 +74,7 @@ impl Letter {
 /// Text of a header: itself where every mail program takes it so, encoded words otherwise.
 fn words(text: &str) -> String {
     let plain = |c: char| c == ' ' || c.is_ascii_graphic();
-    if text.chars().all(plain) && !text.contains("=?") && text.len() < 900 {
+    if text.chars().all(plain) && !text.contains("=?") && text.len() < LINE {
         return text.to_owned();
     }
     let mut pieces = vec![String::new()];
@@ -99,6 +105,16 @@ mod tests {
         assert!(text.contains("\r\nTo: root@localhost,\r\n ops@example.org\r\n"), "{text}");
         assert!(text.contains("\r\nSubject: Web site: started on alpha\r\n"), "{text}");
         assert!(text.ends_with("\r\n\r\nOne line.\r\n"), "{text}");
+    }
+
+    #[test]
+    fn a_strict_server_finds_short_lines_and_an_id_that_is_new() {
+        let [one, other] = [(); 2].map(|()| letter("news", &"long ".repeat(300)));
+        assert!(
+            one.contains("\r\nMessage-ID: <") && one.contains("@alpha>\r\nAuto-Submitted") && one != other,
+            "{one}"
+        );
+        assert!(one.lines().all(|line| line.len() < 998), "{one}");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-/// One step of the dialogue may take so long.
+/// The limit for one step of the dialogue.
 const STEP: Duration = Duration::from_secs(5);
 /// More than any server says about one mail.
 const WORDS: u64 = 65_536;

@@ -58,9 +58,9 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
         until("the first mail", || !mails().is_empty()).await;
         let text = std::fs::read_to_string(&mails()[0]).unwrap();
         assert!(text.starts_with("-i -- root ops@example.org\n"), "{text}");
-        assert!(text.contains("Subject: Web site: started on alpha\r\n"), "{text}");
-        assert!(text.contains("From: \"Systole on alpha\" <root@alpha>\r\n"), "{text}");
-        assert!(text.ends_with("The resource group a was started on alpha.\r\n"), "{text}");
+        assert!(text.contains("Subject: Web site: started on alpha\n"), "{text}");
+        assert!(text.contains("From: \"Systole on alpha\" <root@alpha>\n") && !text.contains('\r'), "{text}");
+        assert!(text.ends_with("The resource group a was started on alpha.\n"), "{text}");
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         until("the second mail", || mails().len() >= 2).await;

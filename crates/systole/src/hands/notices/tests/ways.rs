@@ -3,29 +3,50 @@
 use super::*;
 use crate::hands::notices::deliver::Pace;
 use crate::hands::testing::{LONG, configuration, write_script};
-use systole_config::Receiver as To;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use systole_config::Hook;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
-/// A server that answers each request with the next of these, or hangs where there is none, and gives what it was sent.
-async fn server(answers: &'static [&'static str]) -> (String, tokio::sync::mpsc::UnboundedReceiver<String>) {
+/// One request.
+#[derive(Default)]
+pub struct Call {
+    pub head: String,
+    pub body: String,
+}
+
+impl Call {
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    }
+}
+
+/// A web hook on loopback, and its calls. `answer` gives all that follows the version of HTTP; without one the server hangs.
+pub async fn server(
+    mut answer: impl FnMut(&Call) -> Option<&'static str> + Send + 'static,
+) -> (Hook, UnboundedReceiver<Call>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/the-secret", listener.local_addr().unwrap());
-    let (sender, got) = unbounded_channel();
+    let hook = Hook::parse(&format!("http://{}/the-secret", listener.local_addr().unwrap())).unwrap();
+    let (sender, calls) = unbounded_channel();
     tokio::spawn(async move {
-        let mut answers = answers.iter();
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let Some(answer) = answers.next() else { return std::future::pending().await };
-            let mut text = Vec::new();
-            // The whole of it has come when the JSON ends.
-            while !text.ends_with(b"}") {
-                stream.read_buf(&mut text).await.unwrap();
-            }
-            let _ = sender.send(String::from_utf8(text).unwrap());
-            stream.write_all(format!("HTTP/1.1 {answer}\r\nContent-Length: 0\r\n\r\n").as_bytes()).await.unwrap();
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut stream, mut call) = (BufReader::new(stream), Call::default());
+            while stream.read_line(&mut call.head).await.unwrap() > 2 {}
+            let length = call.header("Content-Length").map_or(0, |length| length.parse().unwrap());
+            (&mut stream).take(length).read_to_string(&mut call.body).await.unwrap();
+            let Some(answer) = answer(&call) else { return std::future::pending().await };
+            let _ = sender.send(call);
+            let end = if answer.contains("\r\n\r\n") { "" } else { "\r\n\r\n" };
+            stream.write_all(format!("HTTP/1.0 {answer}{end}").as_bytes()).await.unwrap();
         }
     });
-    (url, got)
+    (hook, calls)
+}
+
+/// A way to a web hook that gives these answers in turn.
+async fn answering(answers: &'static [&'static str]) -> (Way, UnboundedReceiver<Call>) {
+    let mut answers = answers.iter().copied();
+    let (hook, calls) = server(move |_| answers.next()).await;
+    (Way::Hook { hook, curl: Curl::default(), twins: 0 }, calls)
 }
 
 fn notice(title: &str) -> Arc<Notice> {
@@ -56,17 +77,16 @@ async fn reported(reports: &mut UnboundedReceiver<Report>) -> String {
 #[tokio::test]
 async fn a_web_hook_that_refuses_is_called_again_and_one_that_hangs_delays_nobody() {
     let title = "it's \"quoted\", \\ and {braces} $(id) é";
-    let (hangs, _nothing) = server(&[]).await;
-    let (refuses, mut got) = server(&["500 No", "200 OK"]).await;
-    let (waits, _, _end) = served(Way::To(To::Hook(hangs), Mailer::default()));
-    let (queue, mut log, _end) = served(Way::To(To::Hook(refuses), Mailer::default()));
+    let (hangs, _nothing) = answering(&[]).await;
+    let (refuses, mut got) = answering(&["500 No", "200 OK"]).await;
+    let (waits, _, _end) = served(hangs);
+    let (queue, mut log, _end) = served(refuses);
     waits.send(notice(title)).await.unwrap();
     queue.send(notice(title)).await.unwrap();
     for _ in 0..2 {
-        let request = tokio::time::timeout(LONG, got.recv()).await.unwrap().unwrap();
-        let (head, body) = request.split_once("\r\n\r\n").unwrap();
+        let Call { head, body } = tokio::time::timeout(LONG, got.recv()).await.unwrap().unwrap();
         assert!(head.starts_with("POST /the-secret ") && head.contains("application/json"), "{head}");
-        assert_eq!(serde_json::from_str::<serde_json::Value>(body).unwrap()["title"], title);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["title"], title);
     }
     let text = reported(&mut log).await;
     assert!(text.contains("tried again") && text.contains("500") && !text.contains("the-secret"), "{text}");
@@ -75,9 +95,8 @@ async fn a_web_hook_that_refuses_is_called_again_and_one_that_hangs_delays_nobod
 #[tokio::test]
 async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_answers() {
     const MOVED: &str = "301 Moved\r\nLocation: https://chat.example.org/new-secret";
-    let (moved, mut got) = server(&[MOVED, MOVED, MOVED, MOVED, "204 Fine"]).await;
-    let way = Way::To(To::Hook(moved), Mailer::default());
-    let (queue, mut log, _end) = served(way);
+    let (moved, mut got) = answering(&[MOVED, MOVED, MOVED, MOVED, "204 Fine"]).await;
+    let (queue, mut log, _end) = served(moved);
     queue.send(notice("shop is down")).await.unwrap();
     let mut told = Vec::new();
     while !told.iter().any(|text: &String| text.contains("given up")) {
@@ -90,29 +109,27 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
     assert!(told.iter().all(|text| !text.contains("secret")), "{told:?}");
     assert!(told[1].starts_with("notices do not reach http://127.0.0.1"), "{told:?}");
     while !reported(&mut log).await.starts_with("mended: notices to http://127.0.0.1") {}
-    let last = std::iter::from_fn(|| got.try_recv().ok()).last().unwrap();
+    let last = std::iter::from_fn(|| got.try_recv().ok()).last().unwrap().body;
     assert!(last.contains("1 earlier notices did not reach you") && last.contains("shop is down"), "{last}");
 }
 
 #[tokio::test]
-async fn by_day_it_is_looked_whether_anybody_would_hear() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = listener.local_addr().unwrap();
-    let look = |url: String| async move { hook::look(&url).await };
-    let answer = async {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        let mut text = Vec::new();
-        while !text.ends_with(b"\r\n\r\n") {
-            stream.read_buf(&mut text).await.unwrap();
-        }
-        stream.write_all(b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n").await.unwrap();
-        String::from_utf8(text).unwrap()
-    };
-    let (looked, asked) = tokio::join!(look(format!("http://{at}/the-secret")), answer);
-    assert!(looked.is_ok() && asked.starts_with("HEAD / HTTP"), "{looked:?} {asked}");
-    drop(listener);
-    let why = look(format!("http://{at}/the-secret")).await.unwrap_err();
+async fn a_probe_asks_the_server_and_leaves_the_hook_alone() {
+    let (hook, mut calls) = server(|_| Some("404 Not Found")).await;
+    assert_eq!(Curl::default().look(&hook).await, Ok(()));
+    assert!(calls.recv().await.unwrap().head.starts_with("HEAD / HTTP"));
+    let deaf = tokio::net::TcpSocket::new_v4().unwrap();
+    deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let hook = Hook { server: format!("http://{}", deaf.local_addr().unwrap()), ..hook };
+    let why = Curl::default().look(&hook).await.unwrap_err();
     assert!(why.contains("onnect") && !why.contains("the-secret"), "{why}");
+}
+
+#[test]
+fn two_hooks_on_one_server_are_told_apart() {
+    let notify = ["http://chat/a", "http://chat/b"].map(|url| To::Hook(Hook::parse(url).unwrap())).into();
+    let ways = Ways::new(&Configuration { notify, ..configuration(vec![]) }, &Mailer::default());
+    assert_eq!([0, 1].map(|at| ways.all[at].to_string()), ["http://chat", "http://chat (hook 2 there)"]);
 }
 
 #[tokio::test]

@@ -1,0 +1,115 @@
+//! A notice in the format of each chat service: within its size limit, and with no text that becomes markup or calls people.
+//! Not here: the call itself (hook), which service an address belongs to (systole-config).
+
+use super::compose::{Notice, shortened};
+use serde_json::{Value, json};
+use systole_config::{Hook, HookFormat};
+
+/// Bytes of text. Slack and older Mattermosts split at 4000 characters, Telegram refuses more than 4096, and ntfy makes an
+/// attachment of more.
+const USUAL: usize = 3900;
+const DISCORD: usize = 2000;
+/// Invisible. It takes a mention apart where no escape does.
+const ZERO_WIDTH: char = '\u{200b}';
+
+/// One POST.
+#[derive(Debug)]
+pub struct Payload {
+    pub url: String,
+    pub headers: Vec<String>,
+    pub body: String,
+}
+
+pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
+    let (title, details) = (notice.title.as_str(), notice.details());
+    match hook.format {
+        HookFormat::Json => json(hook, &json!(notice)),
+        HookFormat::Slack => {
+            let text = notice.text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            json(hook, &json!({ "text": shortened(&text, USUAL), "mrkdwn": false }))
+        }
+        HookFormat::Mattermost => {
+            // A name within a word, as in a mail address or a unit, calls nobody.
+            let text = markdown(notice).replace(" @", &format!(" @{ZERO_WIDTH}"));
+            whole(hook, notice, [("text", json!(shortened(&text, USUAL)))])
+        }
+        HookFormat::Teams => {
+            let card = json!({ "contentType": "application/vnd.microsoft.card.adaptive", "content": card(notice) });
+            whole(hook, notice, [("type", json!("message")), ("summary", json!(title)), ("attachments", json!([card]))])
+        }
+        HookFormat::GoogleChat => {
+            // It has no escapes, and refuses every field that it does not know.
+            let plain = |text: &str| text.replace('`', "'").replace('<', &format!("<{ZERO_WIDTH}"));
+            let details = shortened(&plain(details), USUAL);
+            json(hook, &json!({ "text": format!("{}\n```\n{details}\n```", plain(title)) }))
+        }
+        HookFormat::Discord => discord(hook.clone(), notice),
+        HookFormat::Telegram => telegram(hook.clone(), notice),
+        HookFormat::Ntfy => {
+            let mut headers = vec!["Content-Type: text/plain; charset=utf-8".to_owned(), format!("Title: {title}")];
+            if notice.is_urgent() && !["priority", "prio", "p"].iter().any(|name| hook.has(name)) {
+                headers.push("Priority: urgent".to_owned());
+            }
+            Payload { url: hook.url(), headers, body: shortened(details, USUAL) }
+        }
+        HookFormat::Gotify => {
+            // Its app makes a sound from 4 on, and vibrates from 8 on.
+            let priority = if notice.is_urgent() { 8 } else { 5 };
+            whole(hook, notice, [("message", json!(details)), ("priority", json!(priority))])
+        }
+    }
+}
+
+fn json(hook: &Hook, body: &Value) -> Payload {
+    Payload { url: hook.url(), headers: vec!["Content-Type: application/json".to_owned()], body: body.to_string() }
+}
+
+/// The plain JSON with further fields. An address that only looks like this service may lead to somebody's own program.
+fn whole<const N: usize>(hook: &Hook, notice: &Notice, fields: [(&str, Value); N]) -> Payload {
+    let mut body = json!(notice);
+    for (name, value) in fields {
+        body[name] = value;
+    }
+    json(hook, &body)
+}
+
+fn markdown(notice: &Notice) -> String {
+    let escaped = |text: &str| -> String {
+        text.chars().flat_map(|c| "\\*_~`|[]<>$".contains(c).then_some('\\').into_iter().chain([c])).collect()
+    };
+    format!("**{}**\n\n{}", escaped(&notice.title), escaped(notice.details()))
+}
+
+/// An Adaptive Card. A `TextRun` is its only text that is not read as Markdown.
+fn card(notice: &Notice) -> Value {
+    let block = |run: Value, spacing| json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] });
+    let color = if notice.is_urgent() { "attention" } else { "default" };
+    let title = json!({ "type": "TextRun", "text": notice.title, "weight": "bolder", "color": color });
+    let mut body = vec![block(title, "none")];
+    for line in shortened(notice.details(), USUAL).lines().filter(|line| !line.is_empty()) {
+        let spacing = if line.starts_with(' ') { "none" } else { "medium" };
+        body.push(block(json!({ "type": "TextRun", "text": line.trim() }), spacing));
+    }
+    json!({ "type": "AdaptiveCard", "version": "1.2", "body": body })
+}
+
+fn discord(mut hook: Hook, notice: &Notice) -> Payload {
+    hook.path = hook.path.trim_end_matches("/slack").to_owned();
+    // Without this it also answers 204 for a message that it drops.
+    if !hook.has("wait") {
+        hook.query.push("wait=true".to_owned());
+    }
+    json(&hook, &json!({ "content": shortened(&markdown(notice), DISCORD), "allowed_mentions": { "parse": [] } }))
+}
+
+/// One form of the parameters in the address, which name the chat, and the text.
+fn telegram(mut hook: Hook, notice: &Notice) -> Payload {
+    let mut form = std::mem::take(&mut hook.query);
+    // Examples that people copy have both. With a parse mode a single underscore gets the message refused.
+    form.retain(|pair| !pair.starts_with("text=") && !pair.starts_with("parse_mode="));
+    let encoded =
+        |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02X}") };
+    form.push(format!("text={}", shortened(&notice.text, USUAL).bytes().map(encoded).collect::<String>()));
+    let headers = vec!["Content-Type: application/x-www-form-urlencoded".to_owned()];
+    Payload { url: hook.url(), headers, body: form.join("&") }
+}
