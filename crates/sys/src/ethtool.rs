@@ -5,7 +5,7 @@ use std::io;
 use std::os::fd::AsRawFd as _;
 
 /// The ioctl that every driver answers, and the question of it (linux/ethtool.h).
-const SIOCETHTOOL: libc::c_ulong = 0x8946;
+const SIOCETHTOOL: libc::Ioctl = 0x8946;
 const ETHTOOL_GWOL: u32 = 5;
 
 /// `struct ethtool_wolinfo`.
@@ -32,7 +32,7 @@ pub fn wakes(interface: &str) -> io::Result<Option<bool>> {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     for (place, byte) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-        *place = byte.cast_signed();
+        *place = libc::c_char::from_ne_bytes([byte]);
     }
     request.ifr_ifru.ifru_data = (&raw mut answer).cast();
     // SAFETY: the kernel reads the name and the command, and writes no more than a `WakeOnLan`; both live through the call.

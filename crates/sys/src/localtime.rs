@@ -21,7 +21,9 @@ pub struct LocalTime {
 /// A count beyond all calendars gives the start of 1970, so a wrong clock costs a wrong stamp, never a line.
 pub fn local_time(unix_seconds: i64) -> LocalTime {
     let fallback = LocalTime { year: 1970, month: 1, day: 1, hour: 0, minute: 0, second: 0, offset: 0 };
-    let time: libc::time_t = unix_seconds;
+    // The type is `time_t`, which has 32 bits on armhf.
+    #[allow(clippy::useless_conversion, irrefutable_let_patterns)]
+    let Ok(time) = unix_seconds.try_into() else { return fallback };
     // SAFETY: all-zero is a valid `tm` (integers and a pointer that may be null).
     let mut parts: libc::tm = unsafe { std::mem::zeroed() };
     // SAFETY: both pointers are to live locals of the right type; the call keeps neither.

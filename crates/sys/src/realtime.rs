@@ -107,7 +107,8 @@ pub(crate) fn fifo_priority() -> Option<u8> {
     let policy = unsafe { libc::syscall(libc::SYS_sched_getscheduler, 0) };
     // SAFETY: `param` is a valid sched_param for the whole call.
     let done = unsafe { libc::syscall(libc::SYS_sched_getparam, 0, &raw mut param) };
-    let is_fifo = done == 0 && policy & !i64::from(libc::SCHED_RESET_ON_FORK) == i64::from(libc::SCHED_FIFO);
+    let is_fifo =
+        done == 0 && policy & !libc::c_long::from(libc::SCHED_RESET_ON_FORK) == libc::c_long::from(libc::SCHED_FIFO);
     is_fifo.then(|| u8::try_from(param.sched_priority).ok()).flatten()
 }
 
