@@ -1,0 +1,134 @@
+//! A per-thread cache of small blocks in front of musl's `malloc`, which takes one lock for all threads. glibc has its own.
+//! Not here: getting memory from the kernel, which stays with the C library.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::ptr::{self, NonNull};
+
+/// musl counts in units of 16 bytes and takes 4 of each block. A size that is rounded the same way wastes nothing.
+const UNIT: usize = 16;
+const HEADER: usize = 4;
+const ALIGN: usize = 8;
+/// Blocks up to 1 KiB: 99 % of the 30 million that a rehearsal asks for.
+const CLASSES: usize = 64;
+/// The most bytes that one thread keeps.
+const BUDGET: usize = 256 << 10;
+
+#[cfg_attr(target_env = "musl", global_allocator)]
+static HEAP: Heap = Heap;
+
+thread_local! {
+    // The standard library promises that this does not call the global allocator.
+    static CACHE: Cache = const { Cache { first: [const { Cell::new(None) }; CLASSES], bytes: Cell::new(0) } };
+}
+
+/// Blocks of one size. The number is below `CLASSES`.
+#[derive(Clone, Copy, PartialEq)]
+struct Class(usize);
+
+impl Class {
+    fn of(layout: Layout) -> Option<Class> {
+        let index = (layout.size() + HEADER - 1) / UNIT;
+        (index < CLASSES && layout.align() <= ALIGN).then_some(Class(index))
+    }
+
+    fn layout(self) -> Layout {
+        // SAFETY: the alignment is a power of two, and the size is small.
+        unsafe { Layout::from_size_align_unchecked((self.0 + 1) * UNIT - HEADER, ALIGN) }
+    }
+}
+
+/// A free block begins with the link to the next one of its class.
+type Link = Option<NonNull<u8>>;
+
+struct Cache {
+    first: [Cell<Link>; CLASSES],
+    bytes: Cell<usize>,
+}
+
+impl Cache {
+    fn take(&self, class: Class) -> Option<*mut u8> {
+        let block = self.first[class.0].get()?;
+        // SAFETY: the cache owns the block, and `keep` wrote a link into it.
+        self.first[class.0].set(unsafe { block.cast::<Link>().read() });
+        self.bytes.set(self.bytes.get() - class.layout().size());
+        Some(block.as_ptr())
+    }
+
+    /// False when the cache is full.
+    ///
+    /// # Safety
+    /// `System` allocated the block with the layout of the class, and nothing uses it any more.
+    unsafe fn keep(&self, class: Class, block: *mut u8) -> bool {
+        let bytes = self.bytes.get() + class.layout().size();
+        if bytes > BUDGET {
+            return false;
+        }
+        self.bytes.set(bytes);
+        // SAFETY: the smallest class has the room and the alignment of a link.
+        unsafe { block.cast::<Link>().write(self.first[class.0].replace(NonNull::new(block))) };
+        true
+    }
+}
+
+impl Drop for Cache {
+    fn drop(&mut self) {
+        for class in (0..CLASSES).map(Class) {
+            while let Some(block) = self.take(class) {
+                // SAFETY: by the contract of `keep`.
+                unsafe { System.dealloc(block, class.layout()) };
+            }
+        }
+    }
+}
+
+struct Heap;
+
+// SAFETY: every block comes from `System` and returns to it with the same layout: that of its class, which is at least as large and as
+// aligned as the one asked for, or else its own. A block leaves the cache before it is handed out.
+unsafe impl GlobalAlloc for Heap {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        let class = Class::of(layout);
+        let cached = class.and_then(|class| CACHE.try_with(|cache| cache.take(class)).ok()?);
+        // SAFETY: neither layout is empty.
+        cached.unwrap_or_else(|| unsafe { System.alloc(class.map_or(layout, Class::layout)) })
+    }
+
+    /// Large blocks are not written to, so that their pages stay out of memory until they are used.
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: neither layout is empty.
+        unsafe { System.alloc_zeroed(Class::of(layout).map_or(layout, Class::layout)) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        let class = Class::of(layout);
+        // SAFETY: the caller gives up a block that was allocated with this layout, and so with this class.
+        unsafe {
+            if !class.is_some_and(|class| CACHE.try_with(|cache| cache.keep(class, block)) == Ok(true)) {
+                System.dealloc(block, class.map_or(layout, Class::layout));
+            }
+        }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller promises a block of `layout` and a valid size. No more is copied than both blocks hold.
+        unsafe {
+            let wanted = Layout::from_size_align_unchecked(size, layout.align());
+            match (Class::of(layout), Class::of(wanted)) {
+                (None, None) => System.realloc(block, layout, size),
+                (old, new) if old == new => block,
+                _ => {
+                    let moved = self.alloc(wanted);
+                    if !moved.is_null() {
+                        ptr::copy_nonoverlapping(block, moved, size.min(layout.size()));
+                        self.dealloc(block, layout);
+                    }
+                    moved
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
