@@ -13,6 +13,7 @@ use crate::node::{Course, Identity, Maintenance, Media, OwnLife, Pings, Voice, b
 use crate::outbox::Outbox;
 use crate::output::{Event, Output};
 use crate::peer::{Dialect, Peer};
+use crate::question::Reply;
 use crate::settings::Settings;
 use crate::table::Table;
 use crate::time::Moment;
@@ -74,6 +75,9 @@ impl Cluster {
             return;
         }
         self.outbox.guard.note(self.clock.now, &input);
+        if self.changes_beat(&input) {
+            self.voice.speak_now();
+        }
         match input {
             Input::Heard { link, message } => {
                 if !self.heard(&link, message) {
@@ -95,9 +99,9 @@ impl Cluster {
             Input::JobDone { id, group, outcome } => self.job_done(id, group, outcome),
             Input::Asked { id, ask } => self.asked(id, ask),
             Input::Stalled { for_ms } => self.stalled(Duration::from_millis(for_ms)),
-            Input::Probed { group, wire } => self.probed(group, wire),
-            Input::Examined { node, pulse } => self.examined(&node, pulse),
-            Input::Outside { interface, hosts } => self.seen_outside(interface, hosts),
+            Input::Reply(Reply::Probed { group, wire }) => self.probed(group, wire),
+            Input::Reply(Reply::Examined { node, pulse }) => self.examined(&node, pulse),
+            Input::Reply(Reply::Outside { interface, hosts }) => self.seen_outside(interface, hosts),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::Paused { pause } => self.weigh_pause(pause),
             Input::Lapsed => self.lapsed(),
@@ -123,8 +127,7 @@ impl Cluster {
             self.settle_old();
             self.settle_groups();
         }
-        self.examine_cut();
-        self.examine_silent();
+        self.ask_machine();
         self.look_outside();
         self.ask_the_wire();
         if self.settle_asks() {
@@ -135,7 +138,7 @@ impl Cluster {
         self.settle_halt();
         self.farewell();
         self.ask_again();
-        self.ask_suspects();
+        self.ask_daemon();
         self.speak();
     }
 
@@ -184,7 +187,8 @@ impl Cluster {
     }
 
     pub(crate) fn tell(&mut self, event: Event) {
-        self.outbox.push(Output::Tell(event));
+        self.voice.note(&event);
+        self.outbox.tell(event);
     }
 
     pub(crate) fn index_of(&self, id: GroupId) -> Option<usize> {

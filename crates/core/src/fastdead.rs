@@ -1,5 +1,5 @@
 //! The time of an early verdict, as arithmetic: what is known of a peer's gaps goes in, a time comes out.
-//! Not here: whether a verdict may come early at all (peer/early.rs), and measuring (gaps.rs).
+//! Not here: whether a verdict may come early at all (peer/verdict.rs), and measuring (gaps.rs).
 
 use crate::time::ms;
 use crate::timing::Timing;
@@ -19,7 +19,18 @@ pub enum FastDead {
     AtLeast(Duration),
 }
 
-/// The floor of `auto`, and that of the fastest beats, of which nobody has any who has not a machine for it.
+impl FastDead {
+    /// The least silence that the owner asks for; nothing where only deadtime counts.
+    pub(crate) fn floor(self) -> Option<Duration> {
+        match self {
+            FastDead::Off => None,
+            FastDead::Auto => Some(Duration::ZERO),
+            FastDead::AtLeast(floor) => Some(floor),
+        }
+    }
+}
+
+/// The floor of `auto`, and a lower one for the fastest beats, which only quick machines keep up.
 const FLOOR: Duration = Duration::from_millis(800);
 const FLOOR_FAST: Duration = Duration::from_millis(250);
 const FAST_KEEPALIVE: Duration = Duration::from_millis(50);
@@ -71,10 +82,9 @@ impl Timing {
     /// The early verdict time; nothing while there is none below deadtime. `loss`: share of frames that do not come.
     pub fn early_verdict(&self, observed: Observed, loss: f64) -> Option<Duration> {
         let (floor, answer) = match self.fastdead() {
-            FastDead::Off => return None,
             FastDead::Auto if self.keepalive() <= FAST_KEEPALIVE => (FLOOR_FAST, ANSWER_FAST),
             FastDead::Auto => (FLOOR, ANSWER),
-            FastDead::AtLeast(floor) => (floor, floor / 3),
+            own => own.floor().map(|floor| (floor, floor / 3))?,
         };
         if observed.for_s < LEARNT_S {
             return None;

@@ -4,30 +4,27 @@
 mod addresses;
 mod carrying;
 mod crashes;
-mod facts;
 mod failing;
 mod failures;
 mod lead;
 mod leftovers;
 pub(crate) mod placement;
+mod probes;
 mod probing;
-mod question;
 mod reach;
 pub(crate) mod reaching;
 mod reason;
 pub(crate) mod safety;
 mod settling;
 mod state;
-mod step;
 mod steps;
 mod warm;
 mod warming;
 
 pub(crate) use failures::PAUSE_MAX;
-pub(crate) use question::Question;
+pub(crate) use probes::Probes;
 pub(crate) use reason::Move;
-pub(crate) use state::{Ailing, Gift, Hold, Leftover, State, Uncabled, Warm};
-pub(crate) use step::Step;
+pub(crate) use state::{Ailing, Gift, Hold, Leftover, State, Step, Uncabled, Warm};
 
 use crate::beat::{Beat, Claim, ClaimState, Fitness};
 use crate::decision::Decision;
@@ -62,7 +59,7 @@ pub(crate) struct Group {
     pub(crate) lacks: Option<String>,
     pub(crate) job: Option<(JobId, JobKind)>,
     /// Who has its addresses, by the wire.
-    pub(crate) wire: Question,
+    pub(crate) wire: Probes,
     /// Whether another node reaches more ping nodes.
     pub(crate) reach: Reach,
     pub(crate) account: Account,
@@ -131,7 +128,7 @@ impl Group {
             others: Others::default(),
             lacks: None,
             job: None,
-            wire: Question::default(),
+            wire: Probes::default(),
             reach: Reach::default(),
             account: Account { since: now, why, refusal: None, told: Told::default(), decision: Decision::at(now) },
         }

@@ -14,7 +14,7 @@ use crate::message::{Body, Message};
 use crate::names::Generation;
 use crate::names::{GroupId, NodeName, Sequence};
 use crate::output::{Assertion, Event, Output};
-use crate::outside::Pulse;
+use crate::question::{Pulse, Reply};
 use crate::settings::{Failback, Settings};
 use crate::time::Moment;
 use crate::timing::Timing;
@@ -57,6 +57,9 @@ struct Hold {
 pub(crate) struct Guard {
     me: NodeName,
     timing: Timing,
+    /// No pair: only deadtime counts.
+    #[serde(default)]
+    several: bool,
     /// Two nodes, so that what a Heartbeat says of its halves has a meaning.
     judges_halves: bool,
     groups: Vec<Hold>,
@@ -89,7 +92,8 @@ impl Guard {
         Guard {
             me: settings.me.clone(),
             timing: settings.timing,
-            judges_halves: settings.nodes.len() == 2 && settings.failback != Failback::Legacy,
+            several: !settings.is_pair(),
+            judges_halves: settings.is_pair() && settings.failback != Failback::Legacy,
             groups: settings.groups.iter().map(hold).collect(),
             peers: others.map(|n| Witness::new(n.clone(), floor(n).unwrap_or_default())).collect(),
             said: Said::default(),
@@ -111,14 +115,14 @@ impl Guard {
                 self.peers.iter_mut().for_each(|p| p.excuse(now, stall));
             }
             Input::Gaps { node, observed } => {
-                let early = self.timing.early_verdict(*observed, 0.0).filter(|_| self.peers.len() == 1);
+                let early = self.timing.early_verdict(*observed, 0.0);
                 self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.early = early);
             }
             Input::Unreachable { .. } => {
-                let early = Some(self.timing.refused_verdict()).filter(|_| self.peers.len() == 1);
+                let early = Some(self.timing.refused_verdict());
                 self.peers.iter_mut().for_each(|p| p.refused = early);
             }
-            Input::Examined { node, pulse } => {
+            Input::Reply(Reply::Examined { node, pulse }) => {
                 let lifetime = || self.timing.address_lifetime_s().map(|seconds| Duration::from_secs(seconds.into()));
                 let limit = match pulse {
                     Pulse::None { witnessed: true } => Some(EXAMINED / 2),
@@ -126,7 +130,7 @@ impl Guard {
                     Pulse::Beats => lifetime(),
                     Pulse::Unknown => None,
                 };
-                let limit = limit.filter(|_| self.peers.len() == 1).map(|limit| limit.min(self.timing.deadtime()));
+                let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
                 self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.examined = limit);
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
@@ -212,8 +216,8 @@ impl Guard {
         let (me, key) = (&self.me, &group.key);
         for peer in &self.peers {
             let examined = peer.examined.filter(|_| !group.once);
-            let dead =
-                [examined, peer.refused, peer.early].into_iter().flatten().min().unwrap_or(self.timing.deadtime());
+            let early = [examined, peer.refused, peer.early].into_iter().flatten().min();
+            let dead = early.filter(|_| !self.several).unwrap_or(self.timing.deadtime());
             let Some((state, ago)) = peer.claim(group.id, group.at_home, self.judges_halves, now, dead) else {
                 continue;
             };

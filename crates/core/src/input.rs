@@ -6,9 +6,9 @@ use crate::fastdead::Observed;
 use crate::job::{Condition, JobId, Outcome};
 use crate::message::Message;
 use crate::names::{GroupId, LinkName, NodeName};
-use crate::outside::{Lead, Outsider, Power, Pulse};
+use crate::outside::{Lead, Power};
+use crate::question::Reply;
 use crate::status::Status;
-use crate::wire::Wire;
 use serde::{Deserialize, Serialize};
 
 /// One thing that happened. Can be written as one JSON line.
@@ -39,19 +39,6 @@ pub enum Input {
     HandsUp { found: Vec<(GroupId, Condition)> },
     /// Hands is gone; heart is starting it again.
     HandsDown,
-    /// The wire was asked who has the addresses of a group ([`Output::Probe`]), and this came of it.
-    ///
-    /// [`Output::Probe`]: crate::Output::Probe
-    Probed { group: GroupId, wire: Wire },
-    /// Somebody asked whether the machine of a node is there ([`Output::Examine`]), and this came of it.
-    ///
-    /// [`Output::Examine`]: crate::Output::Examine
-    Examined { node: NodeName, pulse: Pulse },
-    /// Which machines outside the cluster answer this node on that interface: after each round of questions while it is looked at
-    /// ([`Output::LookOutside`]).
-    ///
-    /// [`Output::LookOutside`]: crate::Output::LookOutside
-    Outside { interface: String, hosts: Vec<Outsider> },
     /// What hands has on disk of that peer's silences in the last seven days, this life's reports included.
     Gaps { node: NodeName, observed: Observed },
     /// What hands has on disk of a maintenance, from before this life.
@@ -74,6 +61,9 @@ pub enum Input {
     Lapsed,
     /// The moment of the last `SleepUntil` has come, or any other reason to look at the clock.
     Tick,
+    /// Hands has asked other machines. Recordings and the bridge spell a reply by its own name.
+    #[serde(untagged)]
+    Reply(Reply),
 }
 
 /// Why frames of a peer are refused.

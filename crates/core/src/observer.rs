@@ -12,7 +12,7 @@ use crate::names::{Generation, GroupId, NodeName};
 use crate::peer::{Peer, Presence};
 use crate::status::{Period, Status, Wait};
 use crate::time::{Moment, ms};
-use crate::wire::{Known, Wire};
+use crate::question::{Known, Wire};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -194,7 +194,7 @@ fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
     if group.here() != ClaimState::Want {
         return Some(Wait::Retry { left_ms: left_ms(cluster.tried_again_at(index)?)? });
     }
-    let peer = cluster.peers.values().next().filter(|_| cluster.peers.len() == 1)?;
+    let peer = cluster.partner()?;
     let verdict = match peer.presence {
         _ if peer.is_blocked(group.settings.id) => return None,
         Presence::NeverHeard => peer.heard.silence.reaches(peer.first_patience(cluster.settings.timing)),

@@ -7,8 +7,8 @@ use crate::input::{Answer, AskId, Refusal};
 use crate::job::Job;
 use crate::message::{Hold, Message, NodeState};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
+use crate::question::{Question, Wire};
 use crate::time::Moment;
-use crate::wire::Wire;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -19,20 +19,6 @@ pub enum Output {
     Say(Message),
     /// Have hands do it.
     Do(Job),
-    /// Have hands ask the wire three times within `span_ms` who has the addresses of a group; [`Input::Probed`] follows.
-    ///
-    /// [`Input::Probed`]: crate::Input::Probed
-    Probe { group: GroupId, span_ms: u64 },
-    /// Have hands ask within `span_ms` whether the machine of that node is there, by its own addresses; [`Input::Examined`]
-    /// follows.
-    ///
-    /// [`Input::Examined`]: crate::Input::Examined
-    Examine { node: NodeName, span_ms: u64 },
-    /// Have hands ask all the time which machines outside the cluster answer on these interfaces, until another such word;
-    /// [`Input::Outside`] follows each time.
-    ///
-    /// [`Input::Outside`]: crate::Input::Outside
-    LookOutside { interfaces: Vec<String> },
     /// For the log, the history and the alerts.
     Tell(Event),
     /// The answer to a question.
@@ -63,6 +49,9 @@ pub enum Output {
     Restart { since: Moment, lifetime_s: u32 },
     /// Nothing more to do before this moment unless something happens.
     SleepUntil(Moment),
+    /// Have hands ask other machines. Recordings spell a question by its own name.
+    #[serde(untagged)]
+    Question(Question),
 }
 
 /// Something worth telling people. Fields are facts; the sentence is made where it is shown.

@@ -2,20 +2,15 @@
 //! Not here: what follows for groups (placement.rs, safety.rs).
 
 mod candidate;
-mod deserted;
-pub(crate) mod early;
-mod early_signs;
 mod gaps;
 pub(crate) mod hearing;
 mod life;
-mod links;
 mod lives;
-mod power;
 mod proof;
-mod questions;
 mod refused;
 mod retransmission;
 mod series;
+mod signs;
 mod silence;
 mod troubles;
 mod unstopped;
@@ -23,11 +18,9 @@ mod verdict;
 
 pub(crate) use candidate::Candidate;
 pub(crate) use life::{Dialect, Life, Proof};
-pub(crate) use links::{Links, Sight};
-pub(crate) use power::Cut;
 pub(crate) use refused::{Refused, Row};
 pub(crate) use series::{ACK_EVERY, Place, Series};
-pub(crate) use silence::{Asked, Silence};
+pub(crate) use silence::{Asked, Cut, Examination, Links, Sight, Silence};
 pub(crate) use verdict::verdict_time;
 
 use crate::beat::{Claim, ClaimState, Fitness};
@@ -74,7 +67,7 @@ pub(crate) struct Heard {
     pub(crate) asked: Asked,
     /// Whether its machine is there all the same.
     #[serde(default)]
-    examination: Option<power::Examination>,
+    examination: Option<Examination>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -217,6 +210,11 @@ impl Peer {
 
     pub(crate) fn is_leaving(&self) -> bool {
         self.life.beat.as_ref().is_some_and(|b| b.leaving)
+    }
+
+    /// It says that it does not hear us on one of its networks.
+    pub(crate) fn misses_us(&self) -> bool {
+        self.life.beat.as_ref().and_then(|beat| beat.outlook.as_ref()).is_some_and(|outlook| outlook.misses)
     }
 
     /// How many ping nodes answer it, as far as that compares with ours.

@@ -2,8 +2,8 @@
 //! Not here: reading them (systole-config); media, logs and resources, which the core never touches.
 
 use crate::names::{GroupId, LinkName, NodeName};
+use crate::question::Probing;
 use crate::timing::Timing;
-use crate::wire::Probing;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

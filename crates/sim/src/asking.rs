@@ -7,7 +7,7 @@ use crate::clock::MS;
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::{Happening, World};
-use systole_core::{Condition, GroupId, Input, Probing, Wire};
+use systole_core::{Condition, GroupId, Input, Probing, Reply, Wire};
 
 /// Questions in a round, as the program does it.
 const TIMES: u32 = 3;
@@ -82,7 +82,7 @@ impl World {
         node.resources[round.group].asked_until = 0;
         let group = node.settings.groups[round.group].id;
         self.tell(|w| format!("{}: asked the wire for group {}: {wire:?}", w.nodes[round.node].name, round.group));
-        self.input(round.node, Input::Probed { group, wire });
+        self.input(round.node, Input::Reply(Reply::Probed { group, wire }));
     }
 
     /// Would that machine answer a question of this one now? Of two that ask at once, the first one in order has the lower

@@ -5,7 +5,7 @@ use crate::acting::Kept;
 use crate::brain::Brain;
 use crate::node::Waiting;
 use crate::world::World;
-use systole_core::{Event, Input, Output};
+use systole_core::{Event, Input, Output, Question};
 
 /// More outputs than this for one input are a circle.
 const OUTPUTS_MAX: usize = 10_000;
@@ -64,9 +64,9 @@ impl World {
                 self.send(index, &message);
             }
             Output::Do(job) => self.begin_job(index, job),
-            Output::Probe { group, span_ms } => self.begin_probe(index, group, span_ms),
-            Output::Examine { node, span_ms } => self.begin_examination(index, &node, span_ms),
-            Output::LookOutside { interfaces } => self.begin_looking(index, interfaces),
+            Output::Question(Question::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
+            Output::Question(Question::Examine { node, span_ms }) => self.begin_examination(index, &node, span_ms),
+            Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
             Output::Tell(Event::AssertionFailed { rule, what }) => {
                 self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
             }

@@ -6,7 +6,7 @@ use crate::agents::Manners;
 use crate::clock::MS;
 use crate::network::Medium;
 use crate::world::{Happening, World};
-use systole_core::{Input, NodeName, Outsider, Power, Pulse};
+use systole_core::{Input, NodeName, Outsider, Power, Pulse, Reply};
 
 /// The router of the network, and machines beside it.
 const ROUTER: u32 = 1;
@@ -135,7 +135,7 @@ impl World {
         self.oracle.watches[index].note_pulse(other, pulse, own, heard_own);
         self.tell(|w| format!("{}: asked for the machine of {}: {pulse:?}", w.nodes[index].name, w.nodes[other].name));
         let node = self.nodes[other].name.clone();
-        self.input(index, Input::Examined { node, pulse });
+        self.input(index, Input::Reply(Reply::Examined { node, pulse }));
     }
 
     /// A node wants to know whom others reach, or no longer.
@@ -164,7 +164,7 @@ impl World {
                     && self.answered_within(ROUND, 1),
             });
             let hosts = hosts.collect::<Vec<_>>();
-            self.input(index, Input::Outside { interface, hosts });
+            self.input(index, Input::Reply(Reply::Outside { interface, hosts }));
         }
         self.push(self.now + ROUND, Happening::Looks { node: index, hands_life, id });
     }

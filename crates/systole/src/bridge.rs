@@ -23,14 +23,14 @@ pub enum ToHands {
     /// Always first: what to run by.
     Begin(Box<Begin>),
     Errand(Errand),
-    /// Ask within so many milliseconds whether the machine of a node is there, by its own addresses; [`Input::Examined`] comes
+    /// Ask within so many milliseconds whether the machine of a node is there, by its own addresses; `Reply::Examined` comes
     /// back.
     Examine {
         node: NodeName,
         addresses: Vec<IpAddr>,
         span_ms: u64,
     },
-    /// Ask all the time who outside the cluster answers on these interfaces, until this is said again; [`Input::Outside`] comes
+    /// Ask all the time who outside the cluster answers on these interfaces, until this is said again; `Reply::Outside` comes
     /// back after each round.
     LookOutside {
         interfaces: Vec<String>,
@@ -126,7 +126,7 @@ pub enum Errand {
         since_ns: u64,
         lifetime_s: u32,
     },
-    /// Ask the wire within so many milliseconds who has the addresses of a group; [`Input::Probed`] comes back.
+    /// Ask the wire within so many milliseconds who has the addresses of a group; `Reply::Probed` comes back.
     Probe {
         group: GroupId,
         span_ms: u64,

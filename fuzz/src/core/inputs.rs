@@ -8,7 +8,7 @@ use systole_core::message::Hold;
 use systole_core::{
     Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Fitness, Generation, GroupId, Hears, Input, JobId,
     Lead, LinkName, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power, Pulse, Refusal,
-    Seen, Sequence, Uuid, Waits, Which, Wire,
+    Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
 };
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
@@ -39,7 +39,7 @@ pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Resu
         },
         _ if bytes.ratio(1, 6)? => Input::Unreachable { link: link(bytes)? },
         _ if bytes.ratio(1, 3)? => outside(bytes)?,
-        _ if bytes.ratio(1, 3)? => Input::Probed { group: group(bytes)?, wire: wire(bytes)? },
+        _ if bytes.ratio(1, 3)? => Input::Reply(Reply::Probed { group: group(bytes)?, wire: wire(bytes)? }),
         _ if bytes.ratio(1, 6)? => {
             let interfaces = vec![(link(bytes)?.0.as_ref().to_owned(), bytes.arbitrary()?)];
             let lacks = if bytes.ratio(1, 2)? { Some(info(bytes)?) } else { None };
@@ -59,12 +59,15 @@ fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
         0 => Input::Power { link: link(bytes)?, power: *bytes.choose(&[Power::On, Power::Lost, Power::Unreported])? },
         1 => {
             let none = Pulse::None { witnessed: bytes.arbitrary()? };
-            Input::Examined { node: node(bytes)?.1, pulse: *bytes.choose(&[none, Pulse::Beats, Pulse::Unknown])? }
+            Input::Reply(Reply::Examined {
+                node: node(bytes)?.1,
+                pulse: *bytes.choose(&[none, Pulse::Beats, Pulse::Unknown])?,
+            })
         }
         _ => {
             let host = |id| Ok(Outsider { id, address: info(bytes)?, router: id == 1, answers: bytes.arbitrary()? });
             let hosts = (1..4).map(host).collect::<Result<_>>()?;
-            Input::Outside { interface: LINKS[0].to_owned(), hosts }
+            Input::Reply(Reply::Outside { interface: LINKS[0].to_owned(), hosts })
         }
     })
 }

@@ -58,10 +58,8 @@ impl Watch {
                 let busy = self.jobs.values().any(|job| job.kind == JobKind::Start);
                 assert!(!busy, "ends while something starts: {:?}", self.jobs);
             }
-            Output::Probe { .. }
+            Output::Question(_)
             | Output::Tell(_)
-            | Output::Examine { .. }
-            | Output::LookOutside { .. }
             | Output::RememberPause { .. }
             | Output::RememberPeer { .. }
             | Output::RememberGaps { .. }

@@ -1,17 +1,20 @@
-//! What becomes of a step of a group: a job for hands, a line of history, a beat.
+//! What becomes of a step of a group: a job for hands, a line of history, a beat, and the facts for `systole why`.
 //! Not here: the steps (steps.rs), how a job is done (hands).
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
+use crate::decision::{Decision, Silent};
 use crate::group::Step;
+use crate::group::safety::SafeToTake;
 use crate::job::{Condition, Job, JobId, JobKind};
 use crate::names::GroupId;
+use crate::node::progress;
 use crate::output::{Event, GroupChange, Output};
+use crate::peer::{Peer, Presence};
 
 impl Cluster {
     pub(crate) fn hands_up(&mut self, found: &[(GroupId, Condition)]) {
         self.life.hands.up = true;
-        self.voice.say_now = true;
         self.tell(Event::HandsUp);
         if self.life.outlived {
             self.outbox.push(Output::Remember { generation: self.life.identity.generation });
@@ -37,7 +40,6 @@ impl Cluster {
             self.tell(Event::HandsDown);
         }
         self.life.hands.up = false;
-        self.voice.say_now = true;
         self.media.outside.forget();
         for group in &mut self.groups {
             group.job = None;
@@ -70,7 +72,7 @@ impl Cluster {
             return;
         }
         if job.is_some() || step.change.is_some() {
-            self.voice.say_now = true;
+            self.voice.speak_now();
         }
         if let Some((change, why)) = step.change {
             self.outbox.push(Output::Tell(Event::Group { group: id, key, change, why }));
@@ -83,5 +85,31 @@ impl Cluster {
             }
             self.outbox.push(Output::Do(job));
         }
+    }
+
+    /// What led to the last start or stop of a group here.
+    pub fn decision(&self, group: GroupId) -> Option<&Decision> {
+        self.groups.iter().find(|g| g.settings.id == group).map(|g| &g.account.decision)
+    }
+
+    /// The facts of a start that this proof allows.
+    pub(crate) fn facts_of_taking(&self, index: usize, proof: &SafeToTake) -> Decision {
+        let group = &self.groups[index];
+        let from = proof.from().and_then(|name| self.peers.get(name));
+        let silence = |peer: &Peer| if let Presence::Dead(silent) = peer.presence { Some(silent) } else { None };
+        // A verdict from before our last start or stop of it is no reason for this one.
+        let news = |silent: &Silent| silent.verdict >= group.account.decision.at;
+        Decision {
+            from: from.map(|peer| peer.name.clone()),
+            letting_go: group.others.letting_go.filter(|_| from.is_some() && proof.silent().is_none()),
+            silence: from.filter(|_| proof.silent().is_some()).and_then(silence).filter(news),
+            wire: group.wire.asked_and_answered().filter(|_| proof.silent().is_some()),
+            ..self.facts_of_stopping(index)
+        }
+    }
+
+    /// The facts of a stop.
+    pub(crate) fn facts_of_stopping(&self, index: usize) -> Decision {
+        Decision { asked: progress::asked_at(self, index), ..Decision::at(self.clock.now) }
     }
 }

@@ -18,7 +18,7 @@ const LASTS: Duration = Duration::from_secs(10);
 /// What its page says on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Following {
-    lead: Lead,
+    pub(crate) lead: Lead,
     since: Moment,
     /// For people.
     said: String,
@@ -64,7 +64,5 @@ impl Cluster {
         let changed = group.following.lead != lead;
         let since = if changed { now } else { group.following.since };
         group.following = Following { lead, since, said };
-        // Whoever has it gives it to a node that it hears to lead.
-        self.voice.say_now |= changed;
     }
 }

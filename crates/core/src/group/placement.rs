@@ -47,7 +47,7 @@ pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Pee
 /// Among several a silent one keeps all others from taking anything (safety.rs): what is let go would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     let silent = |peer: &Peer| matches!(peer.presence, Presence::NeverHeard | Presence::Dead(_));
-    cluster.peers.len() > 1 && cluster.peers.values().any(silent)
+    !cluster.settings.is_pair() && cluster.peers.values().any(silent)
 }
 
 /// The best living node but this one that may take the group.

@@ -7,11 +7,9 @@ use crate::cluster::Cluster;
 use crate::fastdead::EXAMINED;
 use crate::names::GroupId;
 use crate::output::{Event, Output};
-use crate::peer::Presence;
-use crate::peer::verdict_time;
-use crate::time::Moment;
-use crate::time::ms;
-use crate::wire::{Known, Probing, Wire};
+use crate::peer::{Presence, verdict_time};
+use crate::question::{Known, Probing, Question, Wire};
+use crate::time::{Moment, ms};
 use std::time::Duration;
 
 /// A round of three questions takes a quarter of the verdict time, and no longer than this.
@@ -54,8 +52,8 @@ impl Cluster {
     }
 
     fn rounds(&self) -> Rounds {
-        let only = self.peers.values().next().filter(|_| self.peers.len() == 1);
-        if let Some(since) = only.and_then(|peer| self.examined_since(peer).or_else(|| self.deserted_since(peer))) {
+        let only = self.partner();
+        if let Some(since) = only.and_then(|peer| self.asks_wire_from(peer)) {
             return Rounds { span: EXAMINED, first: First::At(since) };
         }
         let early = only.and_then(|peer| self.early_limit(peer).ok()).map(|early| early.after);
@@ -89,7 +87,7 @@ impl Cluster {
             return Some(self.clock.now);
         }
         // With more than two nodes silence is no ground, whatever the wire says.
-        let peer = self.peers.values().next().filter(|_| self.peers.len() == 1)?;
+        let peer = self.partner()?;
         let timing = self.settings.timing;
         let doubted = || !self.counts_alone(peer);
         match (peer.presence, verdict_time(peer, timing)) {
@@ -120,7 +118,8 @@ impl Cluster {
             group.wire.since = group.wire.since.or(Some(now));
             if self.clock.due(group.wire.next_at(rounds.span, now)) {
                 group.wire.asked = Some(now);
-                self.outbox.push(Output::Probe { group: group.settings.id, span_ms: ms(rounds.span) });
+                self.outbox
+                    .push(Output::Question(Question::Probe { group: group.settings.id, span_ms: ms(rounds.span) }));
             }
         }
     }

@@ -3,7 +3,6 @@
 
 mod doubt;
 mod ground;
-mod stays;
 
 pub(crate) use doubt::Doubt;
 
@@ -15,7 +14,8 @@ use crate::group::reaching::{Outreach, Witness};
 use crate::input::Refusal;
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::peer::{Dialect, Peer, Presence};
-use crate::wire::{Known, Probing, Wire};
+use crate::question::{Known, Probing, Wire};
+use crate::time::Moment;
 use std::time::Duration;
 
 /// Proof that a group may be taken. Cannot be made outside this module, is not `Clone`, and is used up by the start.
@@ -156,7 +156,7 @@ impl Case<'_> {
             return Err(Doubt::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == Presence::Left;
-        let several = cluster.peers.len() > 1;
+        let several = !cluster.settings.is_pair();
         // What came back since and cannot be believed, or is not heard at all, may have taken it.
         if left && (several || cluster.counts_alone(peer)) {
             return Ok(Ground::Left { node: name() });
@@ -211,6 +211,23 @@ impl Case<'_> {
             Some(why) if self.group.is_ordered_here() => Ok(Ground::Vouched { node: silent, why }),
             Some(why) => Err(Doubt::Unread { node: silent, why }),
         }
+    }
+
+    /// During maintenance addresses stay on a silent node, also without its daemon, up to the end that it had heard of.
+    fn examine_stay(&self, peer: &Peer, wire: Asked) -> Result<(), Doubt> {
+        let (cluster, silent) = (self.cluster, || peer.name.clone());
+        // Who went by the record in force lets go at its end, whatever an earlier one had said.
+        let (knew, known) = (cluster.stays_no_longer(peer), self.group.others.stays);
+        let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
+        // Who said goodbye had let go of everything.
+        let left = peer.presence == Presence::Left;
+        if left || stays == Moment::default() || cluster.clock.due(stays + cluster.deadtime()) {
+            return Ok(());
+        }
+        if cluster.clock.due(stays) {
+            return Err(Doubt::JustMaintained { silent: silent() });
+        }
+        if knew || wire == Asked::Silent { Ok(()) } else { Err(Doubt::MayHaveStayed { silent: silent() }) }
     }
 
     /// Two machines with one disk destroy what is on it, so no cable is believed there before the silence says the same.

@@ -83,7 +83,7 @@ impl Cluster {
             Presence::Alive { .. } => peer.is_old() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
             Presence::NeverHeard | Presence::Dead(_) => true,
         };
-        let held = self.peers.len() > 1 && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
+        let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
         if fitness == Fitness::Fit && held && self.peers.values().any(keeps) { Fitness::Unable } else { fitness }
     }
 
@@ -162,8 +162,6 @@ impl Cluster {
             (None, Some(node)) => {
                 let (group, key) = (group.settings.id, group.settings.key.clone());
                 let we_keep = *decision == Keep::Stay;
-                // The loser has to hear it: until then two machines answer.
-                self.voice.say_now = true;
                 self.tell(Event::BothHold { group, key, node, we_keep });
             }
             // Where it is still being started, its addresses may have been announced long before the services run.
@@ -198,7 +196,7 @@ impl Cluster {
         let now = self.clock.now;
         if placement::word_is_void(&self.groups[index], fitness, self) {
             self.groups[index].withdraw_word();
-            self.voice.say_now = true;
+            self.voice.speak_now();
         }
         let decision = match self.old_peer() {
             Some(_) => self.reach_old(index, fitness),
@@ -213,7 +211,7 @@ impl Cluster {
         match decision {
             Reach::Leave if group.here() == ClaimState::Want => {
                 group.withdraw(now);
-                self.voice.say_now = true;
+                self.voice.speak_now();
                 true
             }
             Reach::Leave => {
@@ -226,7 +224,7 @@ impl Cluster {
             }
             Reach::Wish { of } if group.here() != ClaimState::Want || group.state.to() != of.as_ref() => {
                 group.wish(of, now);
-                self.voice.say_now = true;
+                self.voice.speak_now();
                 true
             }
             Reach::Wish { of: Some(_) } => false,

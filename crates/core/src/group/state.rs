@@ -1,13 +1,30 @@
-//! How a group stands on this node. Each state owns what has a meaning in it alone.
+//! The states of a group on this node, and what a step between them wants done. Each state owns its data.
 //! Not here: the steps from one to the next (steps.rs).
 
 use crate::beat::ClaimState;
-use crate::job::Warmth;
+use crate::job::{JobKind, Warmth};
 use crate::names::{Generation, NodeName, Sequence};
+use crate::output::GroupChange;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// ```text
+///              nothing runs          wish            take (*)
+///   Unlooked ---------------> Idle <------> Want --------------> Held --. a service failed:
+///    |   |                    ^  ^  withdraw                    |  | ^ <-' restart
+///    |   |            stopped |  '------- the start failed -----'  | |
+///    |   |  something runs    |               release              | |
+///    |   '---------------> Stopping <------------------------------' |
+///    |                      ^  |  ^                                  |
+///    | it runs, and its     |  |  '-- cleanup --.                    |
+///    | addresses are valid  |  '-- stop failed --> Blocked           |
+///    v                      |                                        |
+///   Found --- may not stay -'                                        |
+///    '------------------------------ keep (*) -----------------------'
+/// ```
+///
+/// (*) needs a `SafeToTake`. A start that cannot be undone leads to `Blocked` too.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum State {
     /// Nobody has looked what runs here: something may be left from before, so "idle" would be a lie.
@@ -156,5 +173,26 @@ impl Warm {
     /// Nobody knows any more. A next hands watches nothing of a group that is not held.
     pub(crate) fn forget(&mut self) {
         self.state = Warmth::Unknown;
+    }
+}
+
+/// What a step wants done: at most one job, at most one line of history.
+#[derive(Debug, Default)]
+pub(crate) struct Step {
+    pub(crate) job: Option<JobKind>,
+    pub(crate) change: Option<(GroupChange, String)>,
+    /// The living node that the group comes from, or goes to, by plan.
+    pub(crate) with: Option<NodeName>,
+}
+
+impl Step {
+    pub(crate) fn job(kind: JobKind) -> Self {
+        Step { job: Some(kind), ..Step::default() }
+    }
+    pub(crate) fn told(change: GroupChange, why: impl Into<String>) -> Self {
+        Step { change: Some((change, why.into())), ..Step::default() }
+    }
+    pub(super) fn doing(job: JobKind, change: GroupChange, why: impl Into<String>) -> Self {
+        Step { job: Some(job), change: Some((change, why.into())), with: None }
     }
 }

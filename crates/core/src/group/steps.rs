@@ -1,5 +1,5 @@
 //! The steps of a group from one state to the next.
-//! Not here: what is wanted done (step.rs gives it its form), and by whom.
+//! Not here: the states (state.rs), carrying a step out (carrying.rs).
 
 use super::{Ailing, Gift, Group, Hold, Leftover, Move, Order, State, Step};
 use crate::beat::ClaimState;

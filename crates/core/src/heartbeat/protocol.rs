@@ -26,7 +26,7 @@ impl Cluster {
 
     /// Brings the protocol forward as far as peer, groups and clock allow.
     pub(crate) fn settle_old(&mut self) {
-        let Some(peer) = self.peers.values().next().filter(|_| self.peers.len() == 1) else { return };
+        let Some(peer) = self.partner() else { return };
         match peer.presence {
             Presence::NeverHeard => return,
             Presence::Dead(_) | Presence::Left => {

@@ -22,7 +22,6 @@ impl Cluster {
         let accounted = self.peers.values().all(|p| p.presence != Presence::NeverHeard);
         if self.life.state == NodeState::Up && accounted {
             self.life.state = NodeState::Active;
-            self.voice.say_now = true;
             self.tell(Event::LocalState { state: NodeState::Active });
         }
     }

@@ -2,7 +2,8 @@
 //! Not here: what links bring, and what follows when a cable comes or goes (node/cables.rs).
 
 use crate::names::{LinkName, NodeName};
-use crate::outside::{Outsider, Power};
+use crate::outside::Power;
+use crate::question::Outsider;
 use crate::table::Table;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};

@@ -29,7 +29,6 @@ impl Cluster {
             Ask::Shutdown => {
                 if !self.life.is_leaving() {
                     self.life.course = Course::Leaving;
-                    self.voice.say_now = true;
                     self.tell(Event::ShutdownBegun);
                 }
                 Some(Answer::Done { said: "shutting down; the groups are released first".into() })
@@ -126,7 +125,7 @@ fn cleanup(cluster: &mut Cluster, key: Option<&str>) -> Answer {
             cluster.carry_out(index, step);
         }
     }
-    cluster.voice.say_now = true;
+    cluster.voice.speak_now();
     Answer::Done { said: format!("{cleaned} failure(s) forgotten on {}", cluster.settings.me) }
 }
 

@@ -8,8 +8,8 @@ use crate::group::Group;
 use crate::group::reaching::{Outreach, Witness};
 use crate::names::LinkName;
 use crate::output::Output;
-use crate::outside::Outsider;
 use crate::peer::Peer;
+use crate::question::{Outsider, Question};
 use crate::status::Apart;
 
 impl Cluster {
@@ -20,23 +20,22 @@ impl Cluster {
             self.media.outside.hosts.retain(|interface| looks.contains(interface));
             self.media.outside.looks.clone_from(&looks);
             // The other node has to look too, or may stop.
-            self.voice.say_now = true;
-            self.outbox.push(Output::LookOutside { interfaces: looks });
+            self.voice.speak_now();
+            self.outbox.push(Output::Question(Question::LookOutside { interfaces: looks }));
         }
     }
 
     /// Ping nodes are a better answer to the same question, and a Heartbeat knows neither.
     fn doubtful_networks(&self) -> Vec<String> {
         let alone = self.settings.outside && self.settings.pings.is_empty() && self.life.hands.up;
-        let peer = self.peers.values().next().filter(|peer| alone && self.peers.len() == 1 && peer.life.beat.is_some());
+        let peer = self.partner().filter(|peer| alone && peer.life.beat.is_some());
         let Some(peer) = peer.filter(|peer| peer.is_alive() && peer.away.is_none() && !peer.is_leaving()) else {
             return Vec::new();
         };
-        let told = peer.life.beat.as_ref().and_then(|beat| beat.outlook.as_ref()).is_some_and(|outlook| outlook.misses);
         let serves = |link: &&LinkName| {
             self.groups.iter().any(|group| group.settings.interfaces.iter().any(|interface| **interface == *link.0))
         };
-        let doubtful = |link: &&LinkName| told && self.media.works(link) || self.misses_on(peer, link);
+        let doubtful = |link: &&LinkName| peer.misses_us() && self.media.works(link) || self.misses_on(peer, link);
         self.settings.links.iter().filter(serves).filter(doubtful).map(|link| link.0.as_ref().to_owned()).collect()
     }
 
@@ -55,12 +54,14 @@ impl Cluster {
         let answers = |hosts: &[Outsider]| hosts.iter().map(|host| (host.id, host.answers)).collect::<Vec<_>>();
         let before = self.media.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
         // The other node compares, and moves or takes what it has by that.
-        self.voice.say_now |= answers(&before) != answers(&hosts);
+        if answers(&before) != answers(&hosts) {
+            self.voice.speak_now();
+        }
     }
 
     /// What this node's beat says of it.
     pub(crate) fn outlook(&self) -> Option<Outlook> {
-        let peer = self.peers.values().next().filter(|_| !self.media.outside.looks.is_empty())?;
+        let peer = self.partner().filter(|_| !self.media.outside.looks.is_empty())?;
         let misses = self.settings.links.iter().any(|link| self.misses_on(peer, link));
         let seen = self.media.outside.seen().map(|host| Seen { id: host.id, answers: host.answers });
         Some(Outlook { misses, seen: seen.collect() })

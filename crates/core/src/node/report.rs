@@ -5,10 +5,9 @@ use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
 use crate::peer::{Dialect, Peer, Presence};
-use crate::status::{Elsewhere, GroupStatus, LinkStatus, MediumStatus, NodeStatus, SilenceStatus, Status, Verdict};
+use crate::question::{Known, Wire};
+use crate::status::{Elsewhere, GroupStatus, LinkStatus, MediumStatus, NodeStatus, SilenceStatus, Status};
 use crate::time::ms;
-use crate::wire::Known;
-use crate::wire::Wire;
 
 pub(crate) fn status(cluster: &Cluster) -> Status {
     Status {
@@ -91,8 +90,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
     let early = cluster.early_limit(peer);
     SilenceStatus {
         verdict_ms: ms(early.map_or(peer.patience(timing.deadtime()), |early| early.after)),
-        verdict: early
-            .map_or_else(|why| why, |early| if early.powerless { Verdict::Powerless } else { Verdict::Early }),
+        verdict: early.map_or_else(|why| why, |early| early.verdict),
         worst_gap_ms: observed.worst_ms,
         watched_s: observed.for_s,
         lost: peer.gaps.lost,

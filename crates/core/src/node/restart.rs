@@ -11,10 +11,10 @@ use crate::node::asks::Restart;
 use crate::node::progress;
 use crate::output::{Event, Output};
 use crate::peer::{Away, Dialect, Peer};
+use crate::question::Probing;
 use crate::time::Moment;
 use crate::time::{ms, ms32};
 use crate::timing::EXPIRED_WITHIN;
-use crate::wire::Probing;
 use std::time::Duration;
 
 /// Nobody is waited for longer, whatever it says: so long a group may be without an owner when its machine dies meanwhile.
@@ -57,7 +57,7 @@ pub(crate) fn begin(cluster: &mut Cluster, id: AskId, within_ms: Option<u64>) ->
     }
     let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
     cluster.asks.restart = Some(Restart { id, within, asked: cluster.clock.now, living, said: None });
-    cluster.voice.say_now = true;
+    cluster.voice.speak_now();
     None
 }
 
@@ -124,7 +124,7 @@ impl Cluster {
         });
         if let Some(why) = why {
             self.asks.restart = None;
-            self.voice.say_now = true;
+            self.voice.speak_now();
             return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
@@ -214,7 +214,6 @@ impl Cluster {
         };
         if is_news {
             let within_ms = peer.away.filter(|_| !taken_back).map(|away| ms(away.within));
-            self.voice.say_now = true;
             self.tell(Event::PeerRestarting { node: from.clone(), within_ms });
         }
     }

@@ -3,8 +3,9 @@
 
 use crate::beat::{BEAT_VERSION, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITHOUT_PINGS, Beat, ClaimState, Hears};
 use crate::cluster::Cluster;
+use crate::input::Input;
 use crate::message::{Body, Message};
-use crate::names::{NodeName, Sequence};
+use crate::names::{GroupId, NodeName, Sequence};
 use crate::output::{Event, Output};
 use crate::peer::{Dialect, Peer};
 use crate::time::{Moment, ms, ms32};
@@ -30,6 +31,17 @@ impl Cluster {
         }
         while !self.life.has_ended() && !self.clock.stalls.draining && self.has_to_speak() {
             self.say_status();
+        }
+    }
+
+    /// Does this input change what our beat says, so that the other nodes must hear it at once?
+    pub(crate) fn changes_beat(&self, input: &Input) -> bool {
+        let known = |id: &GroupId| self.groups.iter().find(|group| group.settings.id == *id);
+        match input {
+            Input::HandsUp { .. } | Input::HandsDown | Input::Stalled { .. } => true,
+            Input::Placed { group, place } => known(group).is_some_and(|g| g.lacks.is_some() != place.lacks.is_some()),
+            Input::Followed { group, lead, .. } => known(group).is_some_and(|g| g.following.lead != *lead),
+            _ => false,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::clock::Clock;
 use crate::message::Message;
 use crate::names::Sequence;
 use crate::node::history::History;
+use crate::output::Event;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -28,7 +29,7 @@ pub(crate) struct Voice {
     pub(crate) history: History,
     next_beat: Moment,
     /// Something changed that the others must know now.
-    pub(crate) say_now: bool,
+    say_now: bool,
     /// When the last beat was said.
     pub(crate) last_said: Moment,
     /// Since when, and how many beats were said out of turn.
@@ -63,6 +64,33 @@ impl Voice {
         self.marks = Default::default();
         self.others.clear();
         self.history.clear();
+    }
+
+    /// The next beat does not wait for its turn.
+    pub(crate) fn speak_now(&mut self) {
+        self.say_now = true;
+    }
+
+    pub(crate) fn has_news(&self) -> bool {
+        self.say_now
+    }
+
+    /// The events that the other nodes must hear of at once.
+    pub(crate) fn note(&mut self, event: &Event) {
+        self.say_now |= matches!(
+            event,
+            Event::LocalState { .. }
+                | Event::ShutdownBegun
+                // After a cable is back, the peer must hear us before the neighbours do.
+                | Event::Carrier { .. }
+                | Event::MediumOpen { .. }
+                | Event::PeerDead { .. }
+                | Event::PeerRestarting { .. }
+                // Our beat names the life that we know, so the peer can step past it.
+                | Event::OldGeneration { .. }
+                // Until the loser hears us, two machines answer.
+                | Event::BothHold { .. }
+        );
     }
 
     pub(crate) fn first(&self) -> Sequence {

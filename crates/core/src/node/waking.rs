@@ -37,6 +37,5 @@ impl Cluster {
             }
             self.tell(Event::Stalled { for_ms: ms(stall) });
         }
-        self.voice.say_now = true;
     }
 }

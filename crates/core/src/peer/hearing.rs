@@ -40,7 +40,7 @@ impl Cluster {
             Freshness::Repeated => {
                 self.seen_on(&message.from, link, message.sequence);
                 self.refuse_overtaken(&message);
-                return self.voice.say_now;
+                return self.voice.has_news();
             }
             Freshness::Late => {
                 self.seen_on(&message.from, link, message.sequence);
@@ -113,7 +113,7 @@ impl Cluster {
             }
             peer.presence = Presence::Alive { since: now };
             peer.refused.overtaken = false;
-            self.voice.say_now = true;
+            self.voice.speak_now();
         }
         events.into_iter().for_each(|event| self.outbox.tell(event));
         let from = message.from.clone();
@@ -181,7 +181,9 @@ impl Cluster {
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
         let about_us = beat.as_ref().and_then(|b| b.hears.iter().find(|h| h.node == self.settings.me).cloned());
         (peer.life.beat, peer.life.beat_number) = (beat, number);
-        self.voice.say_now |= urgent;
+        if urgent {
+            self.voice.speak_now();
+        }
         if changed {
             self.tell(Event::PeerState { node: from.clone(), state });
         }
@@ -283,6 +285,20 @@ impl Cluster {
         if let Some(observed) = self.peers.get_mut(node).and_then(|p| p.gaps.report(now)) {
             self.outbox.push(Output::RememberGaps { node: node.clone(), observed });
         }
+    }
+
+    /// That beat as today's version would have said it. The first one names a question of ours as heard like a beat, while the beat
+    /// before it, with a wish, may still wait for a serial line. What is sure is what it named before.
+    fn without_questions(&self, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
+        let (me, life) = (&self.settings.me, self.life.identity.generation);
+        let ours = |h: &Hears| h.node == *me && h.generation == life;
+        let named = beat.hears.iter().position(|h| ours(h) && self.voice.is_no_beat(h.sequence));
+        if let Some(place) = named {
+            let before = self.peers.get(from).and_then(|peer| peer.life.beat.as_ref());
+            let sure = before.and_then(|before| before.hears.iter().find(|h| ours(h)));
+            Arc::make_mut(&mut beat).hears[place].sequence = sure.map_or(Sequence(0), |h| h.sequence);
+        }
+        beat
     }
 }
 

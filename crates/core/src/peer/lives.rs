@@ -99,8 +99,6 @@ impl Cluster {
                 return;
             }
             peer.refused.told = Some(now);
-            // Our next beat shows that node which life of it we know, so it can step past it.
-            self.voice.say_now = true;
             self.tell(Event::OldGeneration { node: message.from.clone(), heard, known });
         }
     }
@@ -116,7 +114,7 @@ impl Cluster {
         }
         if peer.is_gone() && !peer.refused.overtaken {
             peer.refused.overtaken = true;
-            self.voice.say_now = true;
+            self.voice.speak_now();
         }
         self.learn_of_us(message);
     }
@@ -127,7 +125,9 @@ impl Cluster {
         peer.unstopped.doubt(&message);
         let grew = Candidate::offer(&mut peer.candidate, link, message);
         // A node that was started anew wants to hear us, whoever spoke in its name.
-        self.voice.say_now |= grew && self.clock.now.since(self.voice.last_said) >= HURRY;
+        if grew && self.clock.now.since(self.voice.last_said) >= HURRY {
+            self.voice.speak_now();
+        }
         self.try_candidate(&from);
     }
 

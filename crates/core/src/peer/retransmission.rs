@@ -74,7 +74,9 @@ impl Cluster {
     /// misses our beats.
     pub(crate) fn answer_nodes(&mut self, question: &Message) {
         let Some(peer) = self.peers.get(&question.from) else { return };
-        self.voice.say_now |= peer.life.dialect == Dialect::Claims;
+        if peer.life.dialect == Dialect::Claims {
+            self.voice.speak_now();
+        }
         if peer.is_old() {
             let nodes = self.settings.nodes.clone();
             self.say_to(&question.from, Body::RepNodes { nodes, deleted: Vec::new() });

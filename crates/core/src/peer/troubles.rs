@@ -11,6 +11,10 @@ use crate::peer::Peer;
 use crate::peer::Row;
 use crate::status::Named;
 use crate::time::ms;
+use std::time::Duration;
+
+/// Linux answers one machine no more than once a second in this way (`icmp_ratelimit`), however often that one beats.
+const REFUSALS_APART: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// A frame of a peer was refused.
@@ -44,7 +48,7 @@ impl Cluster {
     }
 
     /// A beat of ours and one of the peer's must have had the time to pass before it counts as deaf.
-    fn deaf_after(&self) -> std::time::Duration {
+    fn deaf_after(&self) -> Duration {
         self.patience().saturating_mul(2).max(self.settings.timing.warntime())
     }
 
@@ -100,5 +104,21 @@ impl Cluster {
             named.push(Named::Restarting { left_ms: ms(away.until.since(self.clock.now)) });
         }
         named
+    }
+
+    /// The machine at the other end of a link says that nothing listens for beats. Only in a pair is it known whose it is.
+    pub(crate) fn heard_unreachable(&mut self, link: &LinkName) {
+        let now = self.clock.now;
+        if let Some(sight) = self.partner_mut().and_then(|peer| peer.links.sights.get_mut(link)) {
+            sight.refused = Some(now);
+        }
+    }
+
+    /// Its machine answers for it, and not its daemon, for a person to see.
+    fn is_without_daemon(&self, peer: &Peer) -> bool {
+        let fresh = self.keepalive().max(REFUSALS_APART).saturating_mul(3);
+        let refused = peer.links.sights.values().filter_map(|sight| sight.refused).max();
+        let refused = refused.filter(|at| peer.heard.last.is_none_or(|heard| *at > heard));
+        !peer.is_alive() && refused.is_some_and(|at| self.clock.now.since(at) <= fresh)
     }
 }

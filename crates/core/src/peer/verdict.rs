@@ -1,64 +1,192 @@
-//! When a silent peer is dead, or one of its links is.
-//! Not here: verdicts before deadtime (early.rs).
+//! When a silent peer is dead: at deadtime, or earlier by a sign. Here is who may judge a silence, and what is asked first.
+//! Not here: the signs (signs.rs), whether a verdict allows a takeover (group/safety.rs).
 
+use super::signs::{Reading, Sign};
 use crate::cluster::Cluster;
 use crate::decision::Silent;
+use crate::fastdead::{EXAMINED, PROBE_PAUSE};
+use crate::message::Body;
 use crate::names::NodeName;
-use crate::output::Event;
-use crate::peer::{Peer, Presence};
+use crate::output::{Event, Output};
+use crate::peer::{Examination, Peer, Presence};
+use crate::question::{Known, Probing, Pulse, Question, Wire};
+use crate::settings::Settings;
 use crate::status::Verdict;
 use crate::time::{Moment, ms};
 use crate::timing::Timing;
 use std::time::Duration;
 
+/// This many questions to a daemon follow each other closely, and at most fifty more until deadtime. A serial line holds no more,
+/// and a peer doubts numbers that ran far ahead.
+const CLOSE: u32 = 10;
+const LATER: Duration = Duration::from_millis(100);
+/// A Heartbeat answers each question with a list of nodes, so it gets only this many.
+const OLD: u32 = 3;
+
+/// A verdict before deadtime, and the silence after which it comes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Early {
+    pub(crate) verdict: Verdict,
+    pub(crate) after: Duration,
+}
+
+impl Settings {
+    /// Only in a pair may a node act on a silence by itself. Among more nodes a third one may still hear the silent one.
+    pub(crate) fn is_pair(&self) -> bool {
+        self.nodes.len() == 2
+    }
+}
+
 impl Cluster {
+    /// The other node of a pair.
+    pub(crate) fn partner(&self) -> Option<&Peer> {
+        self.peers.values().next().filter(|_| self.settings.is_pair())
+    }
+
+    pub(crate) fn partner_mut(&mut self) -> Option<&mut Peer> {
+        self.peers.values_mut().next().filter(|_| self.settings.is_pair())
+    }
+
+    /// What each sign says of a peer, or why no sign counts.
+    fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (Sign, Reading)>, Verdict> {
+        let floor = self.settings.timing.fastdead().floor().ok_or(Verdict::Off)?;
+        if !self.settings.is_pair() || !peer.is_alive() {
+            return Err(Verdict::NoUse);
+        }
+        if peer.away.is_some() {
+            return Err(Verdict::Restarting);
+        }
+        Ok(Sign::ALL.into_iter().map(move |sign| (sign, sign.read(self, peer, floor))))
+    }
+
+    /// The verdict time in force for a living peer, or why it is deadtime.
+    pub(crate) fn early_limit(&self, peer: &Peer) -> Result<Early, Verdict> {
+        let signs = self.signs(peer)?;
+        // Frames in its name are refused. They may be its own (decision 16).
+        if peer.refused.row.is_some() {
+            return Err(Verdict::Unread);
+        }
+        // It hears no question, so a missing answer says nothing.
+        if self.hears_us(peer) == Some(false) {
+            return Err(Verdict::Deaf);
+        }
+        let early = |sign: Sign, after: Duration| Early { verdict: sign.verdict(), after: after.min(self.deadtime()) };
+        signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(Verdict::NotEarlier), Result::or)
+    }
+
+    /// The verdict on the partner, if a sign gives one at this moment.
+    fn early_verdict(&self) -> Option<Verdict> {
+        let peer = self.partner()?;
+        let Early { verdict, after } = self.early_limit(peer).ok()?;
+        let silence = if verdict == Verdict::Early { self.silent_from(peer) } else { peer.heard.silence };
+        // A peer that speaks of a newer life is not silent.
+        let silent = peer.candidate.is_none() && self.clock.due(silence.reaches(after));
+        let due = silent && !self.clock.stalls.draining && self.life.hands.up;
+        (due && self.wire_is_empty(peer)).then_some(verdict)
+    }
+
+    /// It holds something that could be taken, and no machine answers for any address of that.
+    fn wire_is_empty(&self, peer: &Peer) -> bool {
+        let old = peer.is_old();
+        let held = |index: &usize| peer.holds(self.groups[*index].settings.id) || old && self.peer_has(*index);
+        let silent = |index: usize| {
+            self.groups[index].settings.probe == Probing::On && matches!(self.wire(index), Known::Said(Wire::Silent))
+        };
+        let mut held = (0..self.groups.len()).filter(held).peekable();
+        held.peek().is_some() && held.all(silent)
+    }
+
     /// Verdicts of silence, for peers and for their links.
     pub(crate) fn detect(&mut self) {
         self.try_candidates();
         let (timing, early) = (self.settings.timing, self.early_verdict());
-        let reasons = self.reasons_of_verdicts(early.as_ref());
-        let early = early.map(|(node, _)| node);
-        let mut events = Vec::new();
+        let verdict = |peer: &Peer| {
+            let limit = verdict_time(peer, timing)?;
+            let dead = self.clock.due(peer.heard.silence.reaches(limit)) || early.is_some();
+            dead.then(|| (peer.name.clone(), early.or_else(|| self.early_limit(peer).err())))
+        };
+        let dead: Vec<_> = self.peers.values().filter_map(verdict).collect();
+        let (now, mut events) = (self.clock.now, Vec::new());
         for peer in self.peers.values_mut() {
             // The silence of a node that is being restarted says nothing of its links.
-            let restarts = peer.away.is_some();
-            let links = if restarts { Vec::new() } else { peer.links.drop_silent(&self.clock, timing.deadtime()) };
-            events.extend(links.into_iter().map(|link| Event::LinkDead { node: peer.name.clone(), link }));
-            let Some(limit) = verdict_time(peer, timing) else { continue };
-            let silence = peer.heard.silence.lasting(self.clock.now);
-            if self.clock.due(peer.heard.silence.reaches(limit)) || early.as_ref() == Some(&peer.name) {
-                let silent = peer.fell_silent(&reasons, self.clock.now);
-                peer.goes(Presence::Dead(silent), self.voice.said);
-                owed_home(&mut self.groups, &peer.name);
-                events.push(Event::PeerDead { node: peer.name.clone(), silent_ms: ms(silence) });
+            if peer.away.is_none() {
+                let links = peer.links.drop_silent(&self.clock, timing.deadtime());
+                events.extend(links.into_iter().map(|link| Event::LinkDead { node: peer.name.clone(), link }));
             }
+            let Some((node, limit)) = dead.iter().find(|(node, _)| *node == peer.name).cloned() else { continue };
+            let (last_heard, questioned) = (peer.heard.last, peer.heard.asked.first());
+            peer.goes(Presence::Dead(Silent { last_heard, questioned, verdict: now, limit }), self.voice.said);
+            owed_home(&mut self.groups, &node);
+            events.push(Event::PeerDead { node, silent_ms: ms(peer.heard.silence.lasting(now)) });
         }
-        let dead = |e: &Event| if let Event::PeerDead { node, .. } = e { Some(node.clone()) } else { None };
-        let dead: Vec<_> = events.iter().filter_map(dead).collect();
-        for node in &dead {
-            self.voice.say_now = true;
-            self.remember_peer(node, true);
-        }
-        events.into_iter().for_each(|event| self.outbox.tell(event));
+        dead.iter().for_each(|(node, _)| self.remember_peer(node, true));
+        events.into_iter().for_each(|event| self.tell(event));
         if !dead.is_empty() {
-            // The known life is over; a next one that has been speaking for itself counts before anything is taken.
+            // The known life is over. A next one that has been speaking counts before anything is taken.
             self.try_candidates();
         }
     }
 
-    /// What allowed or forbade a verdict before deadtime, of each node on which one is due; nothing where only an answer for
-    /// its addresses did.
-    fn reasons_of_verdicts(&self, early: Option<&(NodeName, Verdict)>) -> Vec<(NodeName, Option<Verdict>)> {
-        let deadtime = self.deadtime();
-        let due = |peer: &&Peer| {
-            early.is_some_and(|(name, _)| *name == peer.name)
-                || !peer.is_gone() && peer.heard.silence.lasting(self.clock.now) >= deadtime
-        };
-        let reason = |peer: &Peer| match early {
-            Some((name, verdict)) if *name == peer.name => Some(*verdict),
-            _ => self.early_limit(peer).err(),
-        };
-        self.peers.values().filter(due).map(|peer| (peer.name.clone(), reason(peer))).collect()
+    /// Has hands examine the partner's machine for each sign that calls for it.
+    pub(crate) fn ask_machine(&mut self) {
+        let signs = self.partner().and_then(|peer| self.signs(peer).ok()).into_iter().flatten();
+        let due = signs.filter(|(_, read)| read.ask_machine.is_some_and(|at| self.clock.due(at)));
+        for sign in due.map(|(sign, _)| sign).collect::<Vec<_>>() {
+            let Some(peer) = self.partner_mut() else { return };
+            if let Some(examination @ Examination::Wanted) = sign.examination(peer) {
+                *examination = Examination::Running;
+                let question = Question::Examine { node: peer.name.clone(), span_ms: ms(EXAMINED) };
+                self.outbox.push(Output::Question(question));
+            }
+        }
+    }
+
+    pub(crate) fn examined(&mut self, node: &NodeName, pulse: Pulse) {
+        let Some(peer) = self.peers.get_mut(node) else { return };
+        for sign in Sign::ALL {
+            if let Some(examination @ Examination::Running) = sign.examination(peer) {
+                *examination = Examination::Over(pulse);
+            }
+        }
+    }
+
+    /// From when a sign has the wire asked in short rounds.
+    pub(crate) fn asks_wire_from(&self, peer: &Peer) -> Option<Moment> {
+        self.signs(peer).ok()?.find_map(|(_, read)| read.ask_wire)
+    }
+
+    /// Asks the daemon of a suspected partner to speak. Its answer waits for no beat, and loss would have to hit many in a row.
+    pub(crate) fn ask_daemon(&mut self) {
+        if self.life.has_ended() || self.clock.stalls.draining {
+            return;
+        }
+        let (now, due) = (self.clock.now, self.next_question().is_some_and(|at| self.clock.due(at)));
+        let Some(peer) = self.partner_mut().filter(|_| due) else { return };
+        peer.heard.asked.note(now);
+        let node = peer.name.clone();
+        self.say_to(&node, Body::ReqNodes);
+        // Signs count unanswered questions, so they are read again.
+        self.clock.ring();
+    }
+
+    fn next_question(&self) -> Option<Moment> {
+        let peer = self.partner().filter(|peer| !peer.is_leaving())?;
+        let late = peer.heard.silence.reaches(self.settings.timing.suspicion());
+        let suspected = self.signs(peer).ok()?.filter_map(|(_, read)| read.ask_daemon).fold(late, Moment::min);
+        match peer.heard.asked.count {
+            // A last word may still have been on its way when its cable went dead.
+            0 if peer.cut().is_some() => peer.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),
+            0 => Some(suspected),
+            OLD.. if peer.is_old() => None,
+            1..CLOSE if !peer.is_old() => Some(suspected.max(peer.heard.asked.at + PROBE_PAUSE)),
+            _ => Some(suspected.max(peer.heard.asked.at + LATER.max(self.deadtime() / 50))),
+        }
+    }
+
+    /// Is it gone because a cable said so, and does that still tell? Once any link of this node has come back, the cable may just
+    /// have been out as well, and only the whole silence counts.
+    pub(crate) fn shows_no_power(&self, peer: &Peer) -> bool {
+        peer.is_powerless() && peer.heard.last.is_some_and(|at| at > self.media.reconnected)
     }
 }
 
@@ -78,14 +206,5 @@ pub(super) fn owed_home(groups: &mut [crate::group::Group], node: &NodeName) {
             hold.due_home = true;
         }
         group.others.home_fit_since = None;
-    }
-}
-
-impl Peer {
-    /// How it fell silent; the verdict is of this moment.
-    fn fell_silent(&self, reasons: &[(NodeName, Option<Verdict>)], now: Moment) -> Silent {
-        let limit = reasons.iter().find(|(name, _)| *name == self.name).and_then(|(_, reason)| *reason);
-        let (last_heard, questioned) = (self.heard.last, self.heard.asked.first());
-        Silent { last_heard, questioned, verdict: now, limit }
     }
 }

@@ -33,7 +33,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{Configuration, Group};
-use systole_core::{Condition, GroupId, Input, Job, JobId, JobKind, Outcome};
+use systole_core::{Condition, GroupId, Input, Job, JobId, JobKind, Outcome, Reply};
 use systole_sys::wait::monotonic_ns;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
@@ -262,7 +262,7 @@ impl Executor {
         tokio::spawn(async move {
             let wire = runner.ask_the_wire(&known, span).await;
             // After the main loop has gone there is nobody to tell.
-            let _ = runner.shared.reports.send(Report::News(Input::Probed { group, wire }));
+            let _ = runner.shared.reports.send(Report::News(Input::Reply(Reply::Probed { group, wire })));
         });
     }
 }

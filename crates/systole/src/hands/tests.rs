@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use systole_config::{Configuration, Group, LogTarget, Logging, Realtime};
 use systole_core::{
-    Answer, Ask, AskId, Condition, Failback, Generation, GroupId, Input, Job, JobId, JobKind, NodeName, Outcome,
+    Answer, Ask, AskId, Condition, Failback, Generation, GroupId, Input, Job, JobId, JobKind, NodeName, Outcome, Reply,
     Sequence, Settings, Timing, Uuid, Wire,
 };
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -122,7 +122,7 @@ impl Work for Scripted {
             Errand::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
             Errand::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
-                self.report(Input::Probed { group, wire: Wire::Silent });
+                self.report(Input::Reply(Reply::Probed { group, wire: Wire::Silent }));
             }
         }
     }

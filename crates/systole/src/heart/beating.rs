@@ -1,5 +1,5 @@
 //! The loop: wait, see whether we slept, hear everybody, let the core decide, carry it out.
-//! Not here: decisions. Nothing in this file may block, fork (but for a lost hands) or grow without bound.
+//! Not here: decisions. Nothing in this file may block, fork (except for a lost hands) or grow without bound.
 
 mod errands;
 mod hang;
@@ -19,7 +19,7 @@ use super::pings::Pings;
 use super::recorder::{self, Recorder};
 use super::rejects::Rejects;
 use super::watchdog::Watchdog;
-use crate::bridge::{Errand, Level, ToHands};
+use crate::bridge::{Level, ToHands};
 use crate::files::keys::OfNode;
 use crate::media::background::{Background, Bell};
 use crate::media::{Change, Media};
@@ -35,7 +35,7 @@ use systole_sys::signals::Signals;
 use systole_sys::wait::{self, Timer};
 use systole_wire::Keys;
 
-/// After the goodbye: so long for hands to end and serial lines to empty.
+/// After the goodbye: this long for hands to end and serial lines to empty.
 const FAREWELL_NS: u64 = 10_000_000_000;
 /// The number of our own question to the core; hands counts from zero.
 const OWN_ASK: AskId = AskId(u64::MAX);
@@ -89,7 +89,7 @@ pub struct Heart {
     relay: relaying::Relay,
     /// Interfaces on which hands looks for machines outside the cluster.
     looks_on: Vec<String>,
-    /// Who this node is, in what it says.
+    /// The identity of this node in its messages.
     uuid: Uuid,
     /// Set once everything is released and said.
     farewell_ns: Option<u64>,
@@ -341,9 +341,7 @@ impl Heart {
         match output {
             Output::Say(message) => self.say(&message),
             Output::Do(job) => self.give_out(job),
-            Output::Probe { group, span_ms } => self.hands.say(&ToHands::Errand(Errand::Probe { group, span_ms })),
-            Output::Examine { node, span_ms } => self.examine(node, span_ms),
-            Output::LookOutside { interfaces } => self.look_outside(interfaces),
+            Output::Question(question) => self.ask_hands(question),
             Output::Tell(event) => self.hands.say(&ToHands::Tell { at_ms: wait::wall_ms(), event }),
             Output::Answer { id: OWN_ASK, answer: Answer::Refused { why } } => self.hands.log(Level::Warn, why),
             Output::Answer { id: OWN_ASK, .. } => {}

@@ -9,7 +9,7 @@ use systole_core::{Identity, Uuid};
 ///
 /// # Errors
 /// Only when there is no randomness for a new identity; damaged files are replaced, because a node that does not
-/// start for want of a number helps nobody.
+/// start because a number is missing helps nobody.
 pub fn load(dir: &Path) -> Result<(Identity, Vec<String>), String> {
     load_at(dir, systole_sys::wait::wall_ms() / 1000)
 }

@@ -15,7 +15,7 @@ use systole_wire::{FieldError, Frame, Keys, Value, encode_net};
 const ROUNDS: usize = 8;
 /// Answers taken in one go.
 const BURST: usize = 128;
-/// A host that has been silent for so long may have another address now; and a name unknown may be known.
+/// A host that has been silent for this long may have another address now; and a name unknown may be known.
 const LOOK_AGAIN_NS: u64 = 60_000_000_000;
 /// The same where none is known yet, as at a boot.
 const LOOK_SOON_NS: u64 = 2_000_000_000;

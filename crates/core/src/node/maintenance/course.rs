@@ -69,7 +69,7 @@ impl Cluster {
             } else if !ours.is_on() && now + DRIFT < theirs {
                 // Its clock went back. It hears once more that this is over.
                 ours.echo = ours.echo.max(theirs);
-                self.voice.say_now = true;
+                self.voice.speak_now();
             }
             return;
         }
@@ -91,7 +91,7 @@ impl Cluster {
         };
         let (until, echo) = (at(left_ms), at(left_ms.max(echo_ms)));
         self.maintenance = Maintenance { number, since: now, until, echo, groups, why, stage, known: false };
-        self.voice.say_now = true;
+        self.voice.speak_now();
         let step = if self.maintenance.is_on() { MaintenanceStep::Begun } else { MaintenanceStep::Ended };
         if teller != Teller::Later && (self.maintenance.is_on() || before.is_on()) {
             self.tell_of_maintenance(step, teller == Teller::Another);

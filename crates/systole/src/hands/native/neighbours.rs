@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_core::{Input, NodeName};
+use systole_core::{Input, NodeName, Reply};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ impl Neighbours {
         tokio::spawn(async move {
             let pulse = segments.examine(&addresses, span).await;
             // A closed queue means that heart is gone.
-            let _ = to_heart.send(ToHeart::News(Input::Examined { node, pulse }));
+            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Examined { node, pulse })));
         });
     }
 
@@ -77,7 +77,7 @@ async fn get_acquainted(segments: Arc<Segments>, mut looks: watch::Receiver<Look
     for round in 0_u32.. {
         segments.listen();
         for (interface, hosts) in segments.outsiders(&asked, &looks.borrow().nodes) {
-            let _ = to_heart.send(ToHeart::News(Input::Outside { interface, hosts }));
+            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Outside { interface, hosts })));
         }
         let Look { interfaces, nodes } = looks.borrow_and_update().clone();
         if interfaces.is_empty() || round < FIRST || round % RARELY == 0 {

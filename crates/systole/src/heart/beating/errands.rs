@@ -2,17 +2,23 @@
 //! answers. Not here: asking them (hands, native/neighbours/), what follows from the answers (core).
 
 use super::Heart;
-use crate::bridge::ToHands;
-use systole_core::{Input, NodeName};
+use crate::bridge::{Errand, ToHands};
+use systole_core::{Input, Question};
 
 impl Heart {
-    /// By the addresses from which it was heard.
-    pub(super) fn examine(&mut self, node: NodeName, span_ms: u64) {
-        let addresses = self.media.addresses_of(Some(&node));
-        self.hands.say(&ToHands::Examine { node, addresses, span_ms });
+    /// Adds what only heart knows: the addresses from which a node was heard.
+    pub(super) fn ask_hands(&mut self, question: Question) {
+        match question {
+            Question::Probe { group, span_ms } => self.hands.say(&ToHands::Errand(Errand::Probe { group, span_ms })),
+            Question::Examine { node, span_ms } => {
+                let addresses = self.media.addresses_of(Some(&node));
+                self.hands.say(&ToHands::Examine { node, addresses, span_ms });
+            }
+            Question::LookOutside { interfaces } => self.look_outside(interfaces),
+        }
     }
 
-    pub(super) fn look_outside(&mut self, interfaces: Vec<String>) {
+    fn look_outside(&mut self, interfaces: Vec<String>) {
         self.looks_on.clone_from(&interfaces);
         let nodes = self.media.addresses_of(None);
         self.hands.say(&ToHands::LookOutside { interfaces, nodes });

@@ -26,7 +26,7 @@ pub struct Hang {
 pub enum Verdict {
     Wait,
     Ask,
-    /// It was asked so long ago and said nothing.
+    /// It was asked this long ago and said nothing.
     Hangs {
         for_ns: u64,
     },

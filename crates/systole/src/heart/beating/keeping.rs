@@ -67,7 +67,7 @@ impl Heart {
         self.hands.say(&ToHands::Errand(Errand::Keep { groups, since_ns: self.keeping.said_ns }));
     }
 
-    /// This process ends, and a next one is to find everything: for so long after that moment, or up to the end of a
+    /// This process ends, and a next one is to find everything: for this long after that moment, or up to the end of a
     /// maintenance.
     pub(super) fn leave_addresses(&mut self, since: Moment, lifetime_s: u32) {
         let (stay, maintained_since, maintained_s) = self.core.stays().unwrap_or_default();

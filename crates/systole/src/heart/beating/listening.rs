@@ -6,7 +6,7 @@ use crate::bridge::{Level, ToHeart};
 use crate::heart::hands::Heard;
 use crate::heart::links;
 use crate::media::senders::Refused;
-use systole_core::{Ask, Input, Place};
+use systole_core::{Ask, Input, Place, Reply};
 use systole_sys::netlink::KernelEvent;
 use systole_sys::notify::Notice;
 use systole_sys::signals::Signal;
@@ -84,7 +84,7 @@ impl Heart {
             ToHeart::Stays => self.hands.stays(),
             ToHeart::News(input) => {
                 // These come by its main loop. A thousand of them may stand before the answer to our question.
-                if matches!(input, Input::JobDone { .. } | Input::Probed { .. }) {
+                if matches!(input, Input::JobDone { .. } | Input::Reply(Reply::Probed { .. })) {
                     self.hang.answered();
                 }
                 self.feed(input);

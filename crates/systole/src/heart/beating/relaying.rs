@@ -8,7 +8,7 @@ use systole_core::{Body, Message, NodeName};
 use systole_sys::wait;
 use systole_wire::{Stamp, message};
 
-/// Of each node no more than one question and one answer in so long. What comes over a second medium is the same again.
+/// Of each node no more than one question and one answer in this time. What comes over a second medium is the same again.
 const PAUSE_NS: u64 = 10_000_000;
 
 /// When something was last passed on.

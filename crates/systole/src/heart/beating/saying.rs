@@ -45,7 +45,7 @@ impl Heart {
         }
     }
 
-    /// Who can start and stop nothing any more has lost its addresses by now, and only its beats keep the other node from taking
+    /// A node that can start and stop nothing any more has lost its addresses by now, and only its beats keep the other node from taking
     /// over: nobody would serve for ever. Not where two at once would damage data, as what has run here may run still; and not among
     /// several, where silence is no proof.
     fn is_helpless(&self) -> bool {

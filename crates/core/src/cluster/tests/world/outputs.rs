@@ -2,7 +2,7 @@
 //! Not here: when it ends (passing.rs).
 
 use super::{Happening, World, millis, secs};
-use crate::{Event, JobKind, NodeName, Output};
+use crate::{Event, JobKind, NodeName, Output, Question};
 
 impl World {
     pub(super) fn carry_out(&mut self, me: &NodeName, output: Output) {
@@ -44,17 +44,17 @@ impl World {
                 disk.unstopped.insert(node.clone(), unstopped);
                 disk.peers.insert(node, (generation, sequence));
             }
-            Output::Probe { group, span_ms } => {
+            Output::Question(Question::Probe { group, span_ms }) => {
                 self.probes += 1;
                 let generation = self.nodes[me].generation;
                 self.push(now + millis(span_ms), Happening::Probed { node: me.clone(), generation, group });
             }
-            Output::Examine { node, span_ms } => {
+            Output::Question(Question::Examine { node, span_ms }) => {
                 let pulse = self.pulse;
                 self.examinations += 1;
                 self.push(now + millis(span_ms), Happening::Examined { by: me.clone(), node, pulse });
             }
-            Output::LookOutside { interfaces } => {
+            Output::Question(Question::LookOutside { interfaces }) => {
                 let looks = &mut self.nodes.get_mut(me).unwrap().looks;
                 let began = looks.is_empty() && !interfaces.is_empty();
                 *looks = interfaces;

@@ -5,7 +5,7 @@ use super::{Happening, World, name, secs};
 use crate::cluster::Cluster;
 use crate::{
     Body, ClaimState, Condition, Event, Input, Job, JobKind, Message, Moment, NodeName, Outcome, Outsider, Refusal,
-    Wire,
+    Reply, Wire,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -80,11 +80,11 @@ impl World {
                 }
                 Happening::Probed { node, generation, group } if self.nodes[&node].generation == generation => {
                     if let Some(wire) = self.answer_of_wire(&node) {
-                        self.give(&node, Input::Probed { group, wire });
+                        self.give(&node, Input::Reply(Reply::Probed { group, wire }));
                     }
                 }
                 Happening::Examined { by, node, pulse } => {
-                    self.give(&by, Input::Examined { node, pulse });
+                    self.give(&by, Input::Reply(Reply::Examined { node, pulse }));
                 }
                 Happening::Looked { by } => self.look_around(by),
                 _ => {}
@@ -107,7 +107,7 @@ impl World {
         let hosts = vec![host(1, true, &self.unrouted), host(2, false, &self.unseen)];
         let looks = self.nodes[&by].looks.clone();
         for interface in &looks {
-            self.give(&by, Input::Outside { interface: interface.clone(), hosts: hosts.clone() });
+            self.give(&by, Input::Reply(Reply::Outside { interface: interface.clone(), hosts: hosts.clone() }));
         }
         if !looks.is_empty() {
             self.push(self.now + secs(1), Happening::Looked { by });

@@ -5,7 +5,7 @@ use super::*;
 use crate::hands::testing::{cable, configuration, in_private_network, ip};
 use std::process::{Child, Command, Stdio};
 use systole_config::Medium;
-use systole_core::{Input, Outsider, Pulse};
+use systole_core::{Input, Outsider, Pulse, Reply};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 const SPAN: Duration = Duration::from_millis(200);
@@ -56,7 +56,7 @@ async fn pulse(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, a
     let addresses = addresses.iter().map(|ip| ip.parse().unwrap()).collect();
     neighbours.examine(NodeName::new("beta").unwrap(), addresses, SPAN);
     match said.recv().await.unwrap() {
-        ToHeart::News(Input::Examined { pulse, .. }) => pulse,
+        ToHeart::News(Input::Reply(Reply::Examined { pulse, .. })) => pulse,
         other => panic!("{other:?}"),
     }
 }
@@ -73,7 +73,7 @@ async fn examined(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>
 
 async fn outside(said: &mut UnboundedReceiver<ToHeart>) -> Vec<Outsider> {
     match said.recv().await.unwrap() {
-        ToHeart::News(Input::Outside { interface, hosts }) if interface == "left" => hosts,
+        ToHeart::News(Input::Reply(Reply::Outside { interface, hosts })) if interface == "left" => hosts,
         other => panic!("{other:?}"),
     }
 }

@@ -1,8 +1,8 @@
 //! What one group knows of the wire: the rounds of questions who has its addresses, and the answer that counts.
 //! Not here: when a round is wanted (group/probing.rs), asking (hands).
 
+use crate::question::Wire;
 use crate::time::Moment;
-use crate::wire::Wire;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ const AGAIN: Duration = Duration::from_millis(200);
 const AGAIN_LATER: Duration = Duration::from_secs(1);
 /// After an answer that proves nothing.
 const AGAIN_USELESS: Duration = Duration::from_secs(5);
-/// Whoever asks for us is given this long beyond the round before it is asked anew.
+/// Hands may overrun a round by this much. Then it is asked again.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// What one group knows of the wire.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Question {
+pub(crate) struct Probes {
     /// A round is under way since then.
     pub(crate) asked: Option<Moment>,
     /// It began before something that made it worthless. Its end is waited for all the same: a cable that flaps begins one
@@ -32,7 +32,7 @@ pub(crate) struct Question {
     pub(crate) told: Option<Wire>,
 }
 
-impl Question {
+impl Probes {
     /// When the next round is due, if one is wanted.
     pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
         if let Some(asked) = self.asked {
@@ -56,7 +56,7 @@ impl Question {
 
     /// Whatever came before proves nothing now.
     pub(crate) fn forget(&mut self) {
-        *self = Question { asked: self.asked, void: self.asked.is_some(), ..Question::default() };
+        *self = Probes { asked: self.asked, void: self.asked.is_some(), ..Probes::default() };
     }
 
     /// Hands is gone, and the round with it.

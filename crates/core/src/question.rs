@@ -1,0 +1,90 @@
+//! What the core has hands ask on the network, and the replies.
+//! Not here: asking (systole, hands), when to ask (peer/signs.rs, group/probing.rs, node/outlook.rs).
+
+use crate::names::{GroupId, NodeName};
+use serde::{Deserialize, Serialize};
+
+/// A question to other machines. Each has its [`Reply`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Question {
+    /// Who has the addresses of this group? Asked three times within `span_ms`.
+    Probe { group: GroupId, span_ms: u64 },
+    /// Is the machine of this node there? Its own addresses are asked for, within `span_ms`.
+    Examine { node: NodeName, span_ms: u64 },
+    /// Which machines outside the cluster answer on these interfaces? Asked in rounds, until the next such question.
+    LookOutside { interfaces: Vec<String> },
+}
+
+/// What came of a [`Question`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    Probed { group: GroupId, wire: Wire },
+    Examined { node: NodeName, pulse: Pulse },
+    Outside { interface: String, hosts: Vec<Outsider> },
+}
+
+/// Whether the wire is asked before a group is taken because of silence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Probing {
+    /// Nobody is asked: `#@ probe off`, or a group without an address of ours.
+    #[default]
+    Off,
+    /// It is asked and told what it says, and nothing follows.
+    Warn,
+    /// As long as a machine answers for an address of the group, silence is no ground to take it.
+    On,
+}
+
+/// What came of asking for all addresses of a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Wire {
+    /// Asked three times, and no machine has answered.
+    Silent,
+    /// A machine has this address.
+    Answered {
+        address: String,
+        /// Its hardware address, for people.
+        by: String,
+        /// Does the service answer through the address? Not known where nobody knows how to ask it.
+        serves: Option<bool>,
+    },
+    /// An answer would prove nothing, or none can be had; `why` is for people.
+    Useless { why: String },
+}
+
+/// What is known now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Known<'a> {
+    /// Nobody asks: by the files, or because the group has no address of ours.
+    Unasked,
+    /// No round has ended that could count.
+    Asking,
+    Said(&'a Wire),
+}
+
+/// Whether a machine is there. Its kernel answers for its own addresses, whatever its daemon does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Pulse {
+    /// It has answered.
+    Beats,
+    /// It has not. `witnessed`: another machine has answered meanwhile, so questions do come through.
+    None { witnessed: bool },
+    /// Nobody could be asked.
+    Unknown,
+}
+
+/// A machine outside the cluster that has answered this node within the last hour.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Outsider {
+    /// Digest of its address: the same on each node.
+    pub id: u32,
+    /// Its address, for people.
+    pub address: String,
+    /// The default route leads over it.
+    pub router: bool,
+    /// It has answered the newest question.
+    pub answers: bool,
+}
