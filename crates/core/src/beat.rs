@@ -36,7 +36,7 @@ pub struct Beat {
     /// How many ping nodes answer the sender; not said without any, nor before each had the time to answer. Version 2.
     #[serde(default)]
     pub pings: Option<u16>,
-    /// The sender's daemon ends in a moment and is back within so many milliseconds, while what runs there runs on
+    /// The sender's daemon ends in a moment and is back within this many milliseconds, while what runs there runs on
     /// (node/restart.rs). Version 3.
     #[serde(default)]
     pub back_within_ms: Option<u32>,
@@ -77,7 +77,7 @@ impl Beat {
     }
 
     /// The groups with which the sender's life ended otherwise than in good order, if this was its last beat: it held
-    /// them, or says in its last words that it did (node/last_words.rs). Who leaves in good order is unable, and not failed.
+    /// them, or says in its last words that it did (node/last_words.rs). A node that leaves in good order is unable, and not failed.
     pub(crate) fn ended_with(&self) -> impl Iterator<Item = GroupId> + '_ {
         let died = |c: &Claim| self.leaving && c.state == ClaimState::Idle && c.fitness == Fitness::Failed;
         self.claims.iter().filter(move |c| c.state.runs() || died(c)).map(|c| c.group)
@@ -92,7 +92,7 @@ pub struct Hears {
     pub sequence: Sequence,
 }
 
-/// Who else answers the sender where it is not known whom the world still sees.
+/// The outside hosts that answer the sender where it is not known whom the world still sees.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outlook {
     /// The sender itself misses the other node there; else it looks because it was told to.
@@ -109,21 +109,21 @@ pub struct Seen {
     pub answers: bool,
 }
 
-/// "I wait for that node": so long from its last beat, whatever the dead time.
+/// "I wait for that node": this long from its last beat, whatever the dead time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Waits {
     pub node: NodeName,
     pub for_ms: u32,
 }
 
-/// "Nothing of these groups is touched for so long": the one record of the whole cluster, repeated by every node that goes by
+/// "Nothing of these groups is touched for this long": the one record of the whole cluster, repeated by every node that goes by
 /// it. Of two records the one with the higher number counts, so switching it on, prolonging and ending it are states.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Pause {
     pub number: u64,
     /// From now on, so that no clocks are compared; nothing once it was ended.
     pub left_ms: u32,
-    /// So long somebody who has not heard this may go by an earlier record.
+    /// For this long, a node that missed this record may follow the one before.
     pub echo_ms: u32,
     /// At most [`NAMED_MAX`]; none named: all.
     pub groups: Vec<GroupId>,

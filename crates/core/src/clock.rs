@@ -1,4 +1,4 @@
-//! The moment of the input at hand, and the next one at which something is due by itself. Who asks whether a moment has come
+//! The moment of the input at hand, and the next one at which something is due by itself. A rule that asks whether a moment has come
 //! sets the alarm for it by that, so that nobody can wait without being woken.
 //! Not here: any clock of a machine; moments come with the inputs.
 

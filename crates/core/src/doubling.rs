@@ -11,7 +11,7 @@ pub(crate) fn doubled(first: Duration, times: u32) -> Duration {
     first.saturating_mul(1 << times.saturating_sub(1).min(DOUBLINGS))
 }
 
-/// After so long without another time all of them are forgotten: twice the longest pause.
+/// After this long without another time all of them are forgotten: twice the longest pause.
 pub(crate) fn forgotten_after(first: Duration) -> Duration {
     doubled(first, u32::MAX).saturating_mul(2)
 }

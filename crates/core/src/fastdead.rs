@@ -36,18 +36,18 @@ const FLOOR_FAST: Duration = Duration::from_millis(250);
 const FAST_KEEPALIVE: Duration = Duration::from_millis(50);
 /// Before a day was observed nobody knows what is usual.
 pub(crate) const LEARNT_S: u64 = 24 * 3600;
-/// Questions to a silent node follow each other so closely, and at least so many are lost before that means anything.
+/// The pause between two questions to a silent node.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_millis(20);
-/// So long the answer to the first question may take, with each floor; of an own one it gets a third. On a network that
+/// The time for the answer to the first question, with each floor; of an own one it gets a third. On a network that
 /// is slow for a moment three questions within 60 ms are as good as none, and one lost beat would be a verdict.
 const ANSWER: Duration = Duration::from_millis(500);
 const ANSWER_FAST: Duration = Duration::from_millis(150);
-/// Questions to a closed port go on for so long before that means anything.
+/// Questions to a closed port go on for this long before that means anything.
 const REFUSED: Duration = Duration::from_millis(100);
-/// So long a machine whose cable went dead is asked for. Its kernel answers within a millisecond whatever its daemon does, and
+/// How long a suspected machine is examined. Its kernel answers within a millisecond whatever its daemon does, and
 /// one question in ten may be lost.
 pub(crate) const EXAMINED: Duration = Duration::from_millis(200);
-/// So many missing beats stand for somebody else who would have answered.
+/// Without a witness, a peer must miss this many beats.
 const UNWITNESSED: u32 = 3;
 const PROBES_MIN: u32 = 3;
 const PROBES_MAX: u32 = 250;
@@ -97,7 +97,7 @@ impl Timing {
         (early < self.deadtime()).then_some(early)
     }
 
-    /// So many questions in a row get no answer by loss alone less than once in a hundred years.
+    /// This many questions in a row get no answer by loss alone less than once in a hundred years.
     pub(crate) fn probes(&self, loss: f64) -> u32 {
         let come = (1.0 - loss.clamp(0.0, 1.0)) * (1.0 - loss.clamp(0.0, 1.0));
         let wanted = self.keepalive().as_secs_f64() / CENTURY_S;

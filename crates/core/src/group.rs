@@ -58,7 +58,7 @@ pub(crate) struct Group {
     /// Why one of its addresses belongs to no interface here now.
     pub(crate) lacks: Option<String>,
     pub(crate) job: Option<(JobId, JobKind)>,
-    /// Who has its addresses, by the wire.
+    /// What the wire says of its addresses.
     pub(crate) wire: Probes,
     /// Whether another node reaches more ping nodes.
     pub(crate) reach: Reach,

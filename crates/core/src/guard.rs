@@ -67,7 +67,7 @@ pub(crate) struct Guard {
     said: Said,
     /// The peer whose message, the input at hand, must change nothing.
     repeated: Option<usize>,
-    /// In no picture of a recording: whoever plays that is told once more.
+    /// In no picture of a recording: a replay tells it once more.
     #[serde(skip)]
     told: Told<(Assertion, u64)>,
     /// The last input.

@@ -165,7 +165,7 @@ impl Old {
     }
 
     /// Halves that the peer has just taken although we hold them and gave it no reason: it does not hear us and holds
-    /// us for dead, so it will not let go; whoever took last has the clients.
+    /// us for dead, so it will not let go; the node that took last has the clients.
     pub(crate) fn taken_from_us(&self, clock: &Clock) -> Halves {
         let under_way = !matches!(self.handover, Handover::None | Handover::Offered { .. });
         if !under_way && !self.is_healing(clock) { self.claimed.and(self.right) } else { Halves::NONE }

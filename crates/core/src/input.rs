@@ -53,7 +53,7 @@ pub enum Input {
     JobDone { id: JobId, group: GroupId, outcome: Outcome },
     /// Somebody asks, by command or signal.
     Asked { id: AskId, ask: Ask },
-    /// This process did not run for so long; whatever arrived meanwhile follows before the next `Tick`, and nothing is
+    /// This process did not run for this long; whatever arrived meanwhile follows before the next `Tick`, and nothing is
     /// taken until then.
     Stalled { for_ms: u64 },
     /// Nobody refreshed the service addresses of this node in time, because it did not run: the kernel has taken them
@@ -110,7 +110,7 @@ pub enum Ask {
     Shutdown,
     /// End and leave everything running for the next daemon, which is there within that time; nothing said, the usual one.
     Restart { within_ms: Option<u64> },
-    /// Have nothing of these groups, by their keys, restarted, moved or taken on any node for so long; none named: all; no time
+    /// Have nothing of these groups, by their keys, restarted, moved or taken on any node for this long; none named: all; no time
     /// said: an hour.
     Maintain {
         #[serde(default)]

@@ -68,7 +68,7 @@ pub enum Condition {
     Partial,
     /// Every resource that can be asked runs.
     Running,
-    /// The same, and its addresses are there by a right of before that ends in so many seconds.
+    /// The same, and its addresses are there by an earlier right that ends in this many seconds.
     Lasts { for_s: u32 },
     /// Its addresses are there by such a right, as far as they are, and something else is not as its line says: a service does
     /// not run, or the line was changed meanwhile. A start does what is missing and leaves the rest alone.

@@ -70,7 +70,7 @@ pub enum Body {
     QueryClient { client: String, asker: String },
     /// `respond-cstatus`.
     RespondClient { client: String, asker: String, online: bool },
-    /// `num_ping_nodes` of Heartbeat's ipfail: so many ping nodes answer the sender.
+    /// `num_ping_nodes` of Heartbeat's ipfail: this many ping nodes answer the sender.
     PingCount { count: u64 },
     /// `you_are_dead` of ipfail: more of them answer the sender than you.
     YouAreDead,

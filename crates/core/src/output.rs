@@ -25,7 +25,7 @@ pub enum Output {
     Answer { id: AskId, answer: Answer },
     /// Keep this generation on disk before the next start; the core already uses it.
     Remember { generation: Generation },
-    /// Keep on disk how far this peer was heard, so that a recording of before is refused after a restart; and which groups it
+    /// Keep on disk how far this peer was heard, so that an earlier recording is refused after a restart; and which groups it
     /// could not stop by then, so that nobody takes them for its silence.
     RememberPeer {
         node: NodeName,
@@ -45,7 +45,7 @@ pub enum Output {
     /// Everything is released and said; the process may end.
     Exit,
     /// The process may end and leaves everything running for the next one: the addresses of what it is entitled to stay for
-    /// so many seconds from that moment, and no longer.
+    /// `lifetime_s` from that moment, and no longer.
     Restart { since: Moment, lifetime_s: u32 },
     /// Nothing more to do before this moment unless something happens.
     SleepUntil(Moment),
@@ -179,7 +179,7 @@ pub enum Event {
         hold: Hold,
         step: StandbyStep,
     },
-    /// A node has gone down again and again while it held a group: it has to be there for so long, in milliseconds,
+    /// A node has gone down again and again while it held a group: it has to be up for `for_ms`
     /// before the group goes back to it.
     HeldDown {
         group: GroupId,
@@ -225,12 +225,12 @@ pub enum Event {
         within_ms: u64,
         lifetime_s: u32,
     },
-    /// A peer says that it ends and is back within so long, and this node waits for it; nothing: it has taken that back.
+    /// A peer says that it ends and is back within `within_ms`, and this node waits for it; nothing: it has taken that back.
     PeerRestarting {
         node: NodeName,
         within_ms: Option<u64>,
     },
-    /// Nothing of these groups (their keys; none: all) is touched for so long, because of `why`.
+    /// Nothing of these groups (their keys; none: all) is touched for `left_ms`, because of `why`.
     Maintenance {
         step: MaintenanceStep,
         left_ms: u64,

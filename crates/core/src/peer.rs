@@ -227,7 +227,7 @@ impl Peer {
         self.links.see(link, number, self.life.floor, now)
     }
 
-    /// So long it may be silent while it is alive.
+    /// How long it may be silent while it is alive.
     pub(crate) fn patience(&self, deadtime: Duration) -> Duration {
         let away = self.away.map(|away| self.heard.silence.lasting(away.until));
         away.unwrap_or_default().max(deadtime)

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// A question to other machines. Each has its [`Reply`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
-    /// Who has the addresses of this group? Asked three times within `span_ms`.
+    /// Which machine has the addresses of this group? Asked three times within `span_ms`.
     Probe { group: GroupId, span_ms: u64 },
     /// Is the machine of this node there? Its own addresses are asked for, within `span_ms`.
     Examine { node: NodeName, span_ms: u64 },

@@ -25,7 +25,7 @@ pub struct Settings {
     /// While the two nodes miss each other on one network, others there are asked whom they still see (`#@ outside`).
     #[serde(default)]
     pub outside: bool,
-    /// `deadping`: one that has not answered for so long is dead.
+    /// `deadping`: one that has not answered for this long is dead.
     pub deadping: Duration,
     /// Digest of everything that must be equal on all nodes.
     pub digest: u32,
@@ -62,7 +62,7 @@ pub struct GroupSettings {
     pub follows: bool,
 }
 
-/// `#@ retries 3/10m`: so many restarts on one node within a sliding window; the next failure moves the group.
+/// `#@ retries 3/10m`: this many restarts on one node within a sliding window; the next failure moves the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retries {
     pub count: u32,

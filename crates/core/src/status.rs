@@ -116,7 +116,7 @@ pub enum Verdict {
     Unwitnessed,
 }
 
-/// Who is still answered on a network on which two nodes miss each other.
+/// Which node is still answered on a network on which two nodes miss each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Apart {
     pub link: LinkName,

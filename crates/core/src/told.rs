@@ -5,9 +5,9 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The same thing is told again after so long at the earliest.
+/// The same thing is told again after this long at the earliest.
 const AGAIN: Duration = Duration::from_secs(60);
-/// So many different ones are kept apart; more are told as they come.
+/// This many different ones are kept apart; more are told as they come.
 const MOST: usize = 16;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

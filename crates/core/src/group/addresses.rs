@@ -14,7 +14,7 @@ impl Cluster {
         self.groups.iter().filter(|g| g.has_addresses()).map(|g| g.settings.id)
     }
 
-    /// The right to the addresses has ended unused. Whoever took over may serve by now, so everything is stopped before
+    /// The right to the addresses has ended unused. Another node may serve by now, so everything is stopped before
     /// anything is said that could sound like "running". During maintenance they are here all the same, and nobody takes over.
     pub(crate) fn lapsed(&mut self) {
         for index in 0..self.groups.len() {

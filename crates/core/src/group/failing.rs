@@ -12,7 +12,7 @@ use crate::time::Moment;
 use crate::time::ms;
 use std::time::Duration;
 
-/// Where it failed on two living nodes they take turns: so long each waits for the word of the other.
+/// Where it failed on two living nodes they take turns: each waits this long for the word of the other.
 const TURN: Duration = Duration::from_millis(500);
 
 impl Cluster {
@@ -107,7 +107,7 @@ impl Cluster {
         let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
         let had_it_last = group.epochs.held >= group.epochs.known;
         let others_first = if self.peers.values().any(may_take) {
-            // Who can take it does so in a moment, or has a reason that is not known here.
+            // A node that can take it does so in a moment, or has a reason that is not known here.
             unserved_since + PAUSE_MAX
         } else if had_it_last && self.peers.values().any(failed_too) {
             // It hears of our failure, and tries in its turn.

@@ -12,7 +12,7 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(500);
 /// Nobody waits longer for a machine that may be well again by now.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A failure so long after the try before was begun is the first of a new row.
+/// A failure this long after the try before was begun is the first of a new row.
 const ROW: Duration = Duration::from_secs(30);
 /// While another node serves it, this one is out of the question for the window, but never for less than this.
 const BAR_MIN: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ pub(crate) struct Failures {
     given_up: Option<GivenUp>,
     /// Since it was given up it has not yet run for a whole window: one failure is one too many.
     on_trial: bool,
-    /// So many tries failed soon after each other, and when the last of them was begun.
+    /// How many tries failed soon after each other, and when the last of them was begun.
     row: u32,
     begun: Option<Moment>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Failed {
 struct GivenUp {
     /// The last time.
     at: Moment,
-    /// So many times, each before the one before was forgotten.
+    /// How often, each time before the one before was forgotten.
     times: u32,
 }
 
@@ -99,7 +99,7 @@ impl Failures {
     }
 }
 
-/// How long it is barred after having been given up so many times.
+/// How long it is barred after having been given up this many times.
 fn barred(retries: &Retries, times: u32) -> Duration {
     doubled(retries.within.max(BAR_MIN), times)
 }
@@ -172,7 +172,7 @@ mod tests {
         let mut now = at(1000);
         for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {
             failures.give_up(&RETRIES, "it ended", now);
-            // Tried before its time, for want of anybody else, it is barred no longer than before.
+            // Tried before its time, as the last resort, it is barred no longer than before.
             now = now + Duration::from_secs(1);
             failures.give_up(&RETRIES, "it ended", now);
             let next = failures.barred_until(&RETRIES).unwrap();

@@ -11,7 +11,7 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// So long a clear no lasts before the group is let go although nobody else leads: a program that was just started says no until it
+/// A clear no must last this long before the group is let go although nobody else leads: a program that was just started says no until it
 /// knows that it leads.
 const LASTS: Duration = Duration::from_secs(10);
 

@@ -1,4 +1,4 @@
-//! What a daemon of before left running here when it was killed, addresses and all: kept where nobody else can have taken
+//! What the previous daemon left running here when it was killed, addresses and all: kept where nobody else can have taken
 //! it meanwhile, given up where that is not known before the addresses expire (decisions/0017).
 //! Not here: what makes it safe (safety.rs), looking what runs (hands).
 
@@ -43,7 +43,7 @@ impl Cluster {
         let Some(leftover) = group.leftover() else { return Fate::Wait };
         let id = group.settings.id;
         let holder = self.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
-        // Both may have served before, each for itself. Who has not looked yet says that it is unable.
+        // Both may have served before, each for itself. A node that has not looked yet says that it is unable.
         let twin = self.peers.values().find(|p| {
             let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
             found && p.life.proof.given && !p.life.lags && placement::goes_first(&group.settings, self, p)

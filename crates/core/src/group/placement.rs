@@ -71,7 +71,7 @@ pub(crate) fn keep(group: &Group, fitness: Fitness, cluster: &Cluster) -> Keep {
         return Keep::Go { reason: Move::Leaving, to: successor };
     }
     if cluster.clock.stalls.draining || nobody_may_take(cluster) {
-        // Whoever it would be given to may have said goodbye, or died, in what follows.
+        // The receiver may have said goodbye, or died, in what follows.
         return Keep::Stay;
     }
     if let Some(to) = group.ordered_to().cloned().or_else(|| asked_by(group, cluster))
@@ -128,7 +128,7 @@ pub(crate) fn word_is_void(group: &Group, fitness: Fitness, cluster: &Cluster) -
     gift.uncabled && (fitness == Fitness::Fit || to.is_some_and(unfit))
 }
 
-/// Another node that holds the group too and wins: the higher epoch, that is whoever took it last, because the
+/// Another node that holds the group too and wins: the higher epoch, that is the node that took it last, because the
 /// clients are there by now; of equal ones the better place. Both sides compute the same winner.
 fn better_rival(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     let id = group.settings.id;
@@ -203,7 +203,7 @@ pub(crate) fn reach(group: &Group, fitness: Fitness, cluster: &Cluster) -> Reach
     Reach::Leave
 }
 
-/// Who should take a group that nobody holds: whom it was released to, else the best fit living node.
+/// The node that should take a free group: the one it was released to, else the best fit living node.
 ///
 /// After a split two nodes may each have released it to the other in the same epoch. All nodes must then follow the
 /// same one of the two words, or each would wait for the other for ever: the one of the releaser with the better place.
@@ -256,7 +256,7 @@ pub(crate) fn is_home_alive(group: &Group, cluster: &Cluster) -> bool {
     group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(Peer::is_alive)
 }
 
-/// Did the group come to us for want of its home (then it goes back by itself), or because somebody asked?
+/// Did the group come to us because its home could not run it (then it goes back by itself), or because somebody asked?
 pub(crate) fn failback_due(group: &Group, cluster: &Cluster) -> bool {
     let Some(home) = group.settings.home().filter(|h| *h != &cluster.settings.me) else { return false };
     // A home that crashed with it and is held down for that is fit, and still owed its group.

@@ -32,7 +32,7 @@ struct Rounds {
 enum First {
     /// With the question whether that machine has power, or when the right to its addresses has ended.
     At(Moment),
-    /// So long before the verdict, which comes after that silence if it comes before deadtime.
+    /// This long before the verdict, which comes after that silence if it comes before deadtime.
     Before(Duration, Option<Duration>),
 }
 

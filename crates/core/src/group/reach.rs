@@ -1,4 +1,4 @@
-//! One group and the ping nodes: whether another node has reached more of them than this one for so long that the group
+//! One group and the ping nodes: whether another node has reached more of them than this one long enough that the group
 //! goes there (what Heartbeat's ipfail was for; decisions/0018).
 //! Not here: which of them answer (node/pings.rs), to whom the group goes (placement.rs).
 
@@ -32,12 +32,12 @@ impl Reach {
         }
     }
 
-    /// This node did not run for a while: a difference of before may be over by now, and must last anew.
+    /// This node did not run for a while: an earlier difference may be over by now, and must last anew.
     pub(crate) fn excuse(&mut self) {
         self.since = None;
     }
 
-    /// The nodes differ, whoever has the group: what goes on is not forgotten.
+    /// The nodes differ, wherever the group runs: what goes on is not forgotten.
     pub(crate) fn goes_on(&mut self, deadtime: Duration, now: Moment) {
         if self.lately(deadtime, now) > 0 {
             self.moved = Some(now);
@@ -59,7 +59,7 @@ impl Reach {
         if lately { self.moves } else { 0 }
     }
 
-    /// So long a difference, or its end, must last; `usual`: where the group has not been moved for it lately.
+    /// How long a difference, or its end, must last; `usual`: where the group has not been moved for it lately.
     pub(crate) fn pause(&self, usual: Duration, deadtime: Duration, now: Moment) -> Duration {
         match self.lately(deadtime, now) {
             0 => usual,

@@ -12,11 +12,11 @@ use crate::peer::Peer;
 use std::cmp::Ordering;
 use std::time::Duration;
 
-/// So long a difference lasts before it counts, which is three rounds of questions: both nodes lose a host that dies, but not in
+/// A difference must last this long before it counts, which is three rounds of questions: both nodes lose a host that dies, but not in
 /// the same moment. The router is asked every 150 ms, other neighbours in each seventh round.
 const ROUTER_LASTS: Duration = Duration::from_millis(450);
 const NEIGHBOURS_LAST: Duration = Duration::from_millis(3150);
-/// In so many beats with ping nodes, and with neighbours.
+/// In this many beats with ping nodes, and with neighbours.
 const BEATS: u32 = 3;
 const BEATS_OUTSIDE: u32 = 2;
 
@@ -28,7 +28,7 @@ pub(crate) struct Outreach {
     pub(crate) of: Witness,
 }
 
-/// Who was asked. Of routers and neighbours any one counts.
+/// The kind of host that was asked. Of routers and neighbours any one counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Witness {
     Pings,
@@ -54,7 +54,7 @@ impl Outreach {
         if self.of == Witness::Pings { Duration::MAX } else { self.lasting(keepalive) }
     }
 
-    /// So long it must last at least.
+    /// The least time that it must last.
     pub(crate) fn lasting(self, keepalive: Duration) -> Duration {
         match self.of {
             Witness::Pings => keepalive * BEATS,
@@ -96,7 +96,7 @@ impl Cluster {
         self.groups[index].reach.note(more, deadtime, now);
     }
 
-    /// A person wants the group here, whoever reaches more ping nodes now. Where nobody finds it no person is obeyed.
+    /// A person wants the group here, even if another node reaches more ping nodes. Where nobody finds it no person is obeyed.
     pub(crate) fn accept_reach(&mut self, index: usize) {
         let ahead = placement::ahead(&self.groups[index], self).filter(|(_, outreach)| outreach.of == Witness::Pings);
         if let Some((_, outreach)) = ahead {

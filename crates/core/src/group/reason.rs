@@ -20,7 +20,7 @@ pub(crate) enum Move {
     Led(String),
     /// This node is leaving.
     Leaving,
-    /// This node did not run for so long that its addresses went away by themselves.
+    /// This node stalled until its addresses expired.
     Lapsed,
     /// Another node holds it too and has the better claim.
     Conflict,

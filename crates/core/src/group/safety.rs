@@ -107,8 +107,8 @@ pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Dou
 }
 
 /// May what is here since before this daemon stay? That is no start, but somebody may have taken it meanwhile. Each node that is
-/// heard must have heard in turn that it is here, and hold nothing. Who is not heard cannot have taken it because of silence
-/// while the address was up, if the address is asked for first. `waited`: whoever lives had the time to say a beat.
+/// heard must have heard in turn that it is here, and hold nothing. An unheard node cannot have taken it because of silence
+/// while the address was up, if the address is asked for first. `waited`: every living peer had the time to say a beat.
 ///
 /// # Errors
 /// The first doubt found, in the order of names.
@@ -151,7 +151,7 @@ impl Case<'_> {
             Presence::Alive { .. } => return self.examine_living(peer),
             Presence::Left | Presence::Dead(_) => {}
         }
-        // Who was gone when this node last stood still may be back, unheard yet.
+        // A peer that was gone before our last stall may be back. We have not heard it yet.
         if cluster.clock.stalls.just_woken(cluster.deadtime(), &cluster.clock) {
             return Err(Doubt::NotHeardSinceStall { of: name() });
         }
@@ -164,8 +164,8 @@ impl Case<'_> {
         if several {
             return Err(Doubt::NeedsLease { silent: name() });
         }
-        // Silence heard through no medium is none. Of one that came back since, a node that was cut off heard nothing, and
-        // where the wire is not asked nobody else would say so. Whose cable went dead was heard on another medium until then.
+        // Silence heard through no medium is none. A peer may have come back while this node was cut off. Unless the wire
+        // is asked, nobody would tell us. After an examination it is known that this node was not cut off.
         let tells = cluster.shows_no_power(peer);
         let long = if tells { Duration::ZERO } else { cluster.deadtime() };
         if !cluster.media.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
@@ -216,10 +216,10 @@ impl Case<'_> {
     /// During maintenance addresses stay on a silent node, also without its daemon, up to the end that it had heard of.
     fn examine_stay(&self, peer: &Peer, wire: Asked) -> Result<(), Doubt> {
         let (cluster, silent) = (self.cluster, || peer.name.clone());
-        // Who went by the record in force lets go at its end, whatever an earlier one had said.
+        // A node that followed the record in force lets go at its end, whatever an earlier one had said.
         let (knew, known) = (cluster.stays_no_longer(peer), self.group.others.stays);
         let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
-        // Who said goodbye had let go of everything.
+        // A peer that said goodbye had let go of everything.
         let left = peer.presence == Presence::Left;
         if left || stays == Moment::default() || cluster.clock.due(stays + cluster.deadtime()) {
             return Ok(());
@@ -259,10 +259,10 @@ impl Case<'_> {
         if peer.speaks_anew() {
             return Err(Doubt::NotConfirmed { by: name() });
         }
-        // Our first message since we last did not run for a while: who has not heard that one speaks of before.
+        // Our first message since our last stall. The word of a peer that has not heard it is out of date.
         let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first);
         let me = Some(&cluster.settings.me);
-        // Who has not heard us lately may hold us for dead by now, and have taken back what it gave, or taken it itself.
+        // A peer that has not heard us lately may hold us for dead by now, and have taken back what it gave, or taken it itself.
         let hears_us = !peer.life.lags;
         let proven = hears_us && peer.life.proof.given;
         if let Some(claim) = claim.filter(|c| proven && c.state == ClaimState::Idle && c.to.as_ref() == me)
@@ -334,7 +334,7 @@ fn because(peer: &Peer, fitness: Fitness, group: &Group, cluster: &Cluster) -> B
 }
 
 impl SafeToTake {
-    /// Who released it to this node, if that is the ground.
+    /// The node that released it to this one, if that is the ground.
     pub(crate) fn releaser(&self) -> Option<&NodeName> {
         match &self.ground {
             Ground::Released { by, .. } => Some(by),

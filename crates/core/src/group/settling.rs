@@ -64,7 +64,7 @@ impl Cluster {
         }
     }
 
-    /// What keeps a group from running here, whatever failed here before and whoever asks for it.
+    /// What keeps a group from running here, apart from earlier failures; no operator overrides it.
     pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
         let group = self.groups.get(index)?;
         let uncabled = || group.settings.interfaces.iter().any(|interface| self.media.is_uncabled(interface));
@@ -270,7 +270,7 @@ impl Cluster {
         }
     }
 
-    /// Why a group that this node would take for want of anybody else stays down; nothing while somebody may still take
+    /// Why a group that this node would take as the last resort stays down; nothing while somebody may still take
     /// it, or while that passes by itself.
     fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
         let awaits = self.groups[index].awaits_lead();

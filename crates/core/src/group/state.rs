@@ -56,7 +56,7 @@ pub(crate) enum State {
 pub(crate) struct Gift {
     /// In whose favour.
     pub(crate) to: Option<NodeName>,
-    /// For want of carrier, which may come back before anybody takes it.
+    /// Because the carrier was lost. It may come back before anybody takes it.
     pub(crate) uncabled: bool,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Gift {
 pub(crate) struct Hold {
     /// All of it is started.
     pub(crate) up: bool,
-    /// It came here for want of its home, so it goes home when that is possible again.
+    /// It came here because its home could not run it, so it goes home when that is possible again.
     pub(crate) due_home: bool,
     /// Its addresses have no carrier.
     pub(crate) uncabled: Option<Uncabled>,
@@ -93,7 +93,7 @@ impl Ailing {
     }
 }
 
-/// Want of carrier.
+/// A loss of carrier.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Uncabled {
     /// Number of our first beat that says so.
@@ -105,7 +105,7 @@ pub(crate) struct Uncabled {
 /// A group that was found running at the first look of this life.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Leftover {
-    /// Its addresses are there by the right that the daemon of before had, so long and no longer.
+    /// Its addresses are there by the right of the previous daemon, which ends then.
     pub(crate) until: Moment,
     /// Number of our first beat that says that it is here.
     pub(crate) said: Option<Sequence>,

@@ -16,7 +16,7 @@ const IN_PART: &str = "parts of it do not run";
 
 impl Group {
     fn enter(&mut self, state: State, now: Moment, why: &str) {
-        // Whoever gave it to us may have taken it back by the time its word is heard once more.
+        // The giver may have taken it back by the time its word is heard once more.
         if matches!(self.state, State::Held(_)) && !matches!(state, State::Held(_) | State::Want { .. }) {
             self.epochs.given = Some(self.epochs.known);
         }
@@ -103,7 +103,7 @@ impl Group {
         self.account.refusal = Some(why.to_owned());
     }
 
-    /// Nobody has taken what was given away for want of carrier, and that word is void by now.
+    /// Nobody has taken what was given away after a loss of carrier, and that word is void by now.
     pub(crate) fn withdraw_word(&mut self) {
         self.gift();
     }
@@ -114,7 +114,7 @@ impl Group {
         let with = to.clone().filter(|_| reason.is_planned());
         self.epochs.given = Some(self.epochs.known);
         self.order = self.order.take().filter(|order| *order == Order::Here);
-        // Who has it already is given nothing: that word would stand beside a later one of the same epoch.
+        // A node that has it already is given nothing: that word would stand beside a later one of the same epoch.
         let gift = Gift { to: to.filter(|_| !reason.is_loss()), uncabled: *reason == Move::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss();
         self.enter(State::Stopping { gift, in_order }, now, &why);

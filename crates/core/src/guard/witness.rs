@@ -158,7 +158,7 @@ impl Witness {
         }
     }
 
-    /// This node did not run for so long, and could not have heard anything.
+    /// This node did not run for this long, and could not have heard anything.
     pub(super) fn excuse(&mut self, now: Moment, stall: Duration) {
         for word in self.word.iter_mut().chain(&mut self.next) {
             word.at = (word.at + stall).min(now);

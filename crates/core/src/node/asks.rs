@@ -8,7 +8,7 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// So long for what nobody works on; whoever still waits then gets a true answer: not yet.
+/// The limit for an order that nobody works on. Then the operator gets a true answer: not yet.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub(crate) struct Halt {
     /// Of the record that says so.
     pub(crate) number: u64,
     pub(crate) asked: Moment,
-    /// Who was alive then: one that falls silent since has not confirmed.
+    /// The peers that were alive then: one that falls silent since has not confirmed.
     pub(crate) living: Vec<NodeName>,
     /// What is put back when somebody does not.
     pub(crate) before: Maintenance,
@@ -58,7 +58,7 @@ pub(crate) struct Restart {
     pub(crate) id: AskId,
     pub(crate) within: Duration,
     pub(crate) asked: Moment,
-    /// Who was alive then: one that falls silent since has not confirmed.
+    /// The peers that were alive then: one that falls silent since has not confirmed.
     pub(crate) living: Vec<NodeName>,
     /// The first beat that says so, and when. The addresses' time counts from here, the others' wait from when they
     /// hear it, so theirs is the longer one.

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 /// Messages kept, as in Heartbeat.
 const KEPT_MAX: usize = 500;
-/// Beats of a cluster with very many groups are long; so many claims and names in all are kept at most (about 2 MB).
+/// Beats of a cluster with very many groups are long; this many claims and names in all are kept at most (about 2 MB).
 const WEIGHT_MAX: usize = 20_000;
 /// The same number is not said again sooner.
 const AGAIN: Duration = Duration::from_millis(240);
-/// One request gets so many messages at most.
+/// One request gets this many messages at most.
 const PER_REQUEST: u64 = 50;
-/// All requests of all peers together get so many in each [`WINDOW`]: a flood of requests must not become a flood of
+/// All requests of all peers together get this many in each [`WINDOW`]: a flood of requests must not become a flood of
 /// answers. The window is the time after which Heartbeat asks again.
 const PER_WINDOW: u32 = 50;
 const WINDOW: Duration = Duration::from_millis(250);

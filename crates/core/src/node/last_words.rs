@@ -31,7 +31,7 @@ impl Cluster {
         numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
     }
 
-    /// After so many messages the last words have to be made anew.
+    /// After this many messages the last words have to be made anew.
     pub const LAST_WORDS_HOLD: u64 = AHEAD / 4;
 
     fn last_status(&self) -> Body {

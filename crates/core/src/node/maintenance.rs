@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Nothing is left alone for longer, whatever anybody says.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
-/// People hear of its end so long before.
+/// People hear of its end this long before.
 const SOON: Duration = Duration::from_secs(600);
 /// Clocks drift. Of two ends that differ by more than this the earlier one counts; less is the way of a beat.
 const DRIFT: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ pub(crate) struct Maintenance {
     /// Since when it is in force here.
     since: Moment,
     until: Moment,
-    /// Who has not heard of this record may go by an earlier one up to then; so long it is said, and no earlier one believed.
+    /// Until then a node that missed this record may follow an earlier one. So it is repeated, and no earlier one is believed.
     echo: Moment,
     /// None named: all.
     groups: Vec<GroupId>,
@@ -49,7 +49,7 @@ enum Stage {
     EndsSoon,
 }
 
-/// Who tells people of a new record.
+/// Which node tells people of a new record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Teller {
     /// This node, as it was asked for it here.

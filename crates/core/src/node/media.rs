@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// So many different unknown names are told of; a flood of names must not fill the log or the memory.
+/// This many different unknown names are told of; a flood of names must not fill the log or the memory.
 const STRANGERS_MAX: usize = 16;
 
 /// No more are compared: a serial line carries them in each beat.
@@ -25,13 +25,13 @@ pub(crate) struct Media {
     pub(crate) connected_since: Option<Moment>,
     /// When a medium was opened last, or got its carrier back, or the signal of the other machine.
     pub(crate) reconnected: Moment,
-    /// Since when whoever may be heard again by that is waited for.
+    /// Since when this node waits for peers that the medium may bring back.
     #[serde(default)]
     pub(crate) awaited_since: Moment,
     /// Machines outside the cluster, while it matters whom they answer.
     #[serde(default)]
     pub(crate) outside: Outside,
-    /// Who spoke there and is no node, or is another one under our name; told once each.
+    /// Senders that are no nodes, or that use our name; told once each.
     strangers: BTreeSet<NodeName>,
 }
 

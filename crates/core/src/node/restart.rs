@@ -17,7 +17,7 @@ use crate::time::{ms, ms32};
 use crate::timing::EXPIRED_WITHIN;
 use std::time::Duration;
 
-/// Nobody is waited for longer, whatever it says: so long a group may be without an owner when its machine dies meanwhile.
+/// Nobody is waited for longer, whatever it says. A group has no owner for this long if its machine dies meanwhile.
 const LONGEST: Duration = Duration::from_secs(60);
 /// What is asked for where nothing is said.
 const USUAL: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ pub(crate) fn lifetime_s(wait: Duration) -> u32 {
     u32::try_from(sure.as_secs().max(1)).unwrap_or(u32::MAX)
 }
 
-/// The next daemon comes within that time, and has to find the addresses. Where nobody is heard they stay for so long at least: who
+/// The next daemon comes within that time, and has to find the addresses. Where nobody is heard they stay for this long at least: who
 /// lives all the same finds them answered, as whatever runs by `#@ probe off` keeps this node from ending.
 const NEXT_COMES_WITHIN_S: u32 = 5;
 
@@ -143,7 +143,7 @@ impl Cluster {
     /// `said`: since when they wait; nothing where nobody is there to.
     fn end_for_restart(&mut self, id: AskId, within: Duration, said: Option<Moment>) {
         let deadtime = self.deadtime();
-        // Who is not heard may live all the same, and waits for its dead time.
+        // An unheard peer may live all the same, and waits for its dead time.
         let (since, wait) = said.map_or((self.voice.last_said, deadtime), |at| (at, within.max(deadtime)));
         let lifetime_s = lifetime_s(wait).max(if said.is_none() { NEXT_COMES_WITHIN_S } else { 0 });
         let names: Vec<&str> = self.peers.values().filter(|p| p.is_alive()).map(|p| p.name.as_str()).collect();
@@ -187,7 +187,7 @@ impl Cluster {
     }
 
     /// A new beat of a peer: it is about to be restarted, or no longer, or it is back. Its next life has long-lived addresses
-    /// of before until it says what becomes of them, so the wait holds until then: it may die again at once.
+    /// from the last one until it says what becomes of them, so the wait holds until then: it may die again at once.
     pub(crate) fn note_peer_restart(&mut self, from: &NodeName, number: Sequence) {
         let now = self.clock.now;
         // Two that end at once would wait for nobody.

@@ -15,10 +15,10 @@ use std::time::Duration;
 /// A goodbye is not answered, so it is said more than once: one lost frame would cost the peer its deadtime.
 pub(crate) const GOODBYES: usize = 3;
 /// While a wish or a release is open, beats go out this often at least, because one lost frame would otherwise
-/// cost a keepalive; and for so long at most.
+/// cost a keepalive; and for this long at most.
 pub(crate) const HURRY: Duration = Duration::from_millis(100);
 const HURRY_FOR: Duration = Duration::from_secs(5);
-/// Whoever was held for dead and only stood still is mostly back within that time; later such a beat comes less often.
+/// A peer that only stood still is mostly back within that time; later such a beat comes less often.
 const SLEEPS_MOSTLY: Duration = Duration::from_secs(3600);
 const HURRY_LATER: Duration = Duration::from_secs(1);
 

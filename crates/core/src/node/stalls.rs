@@ -7,7 +7,7 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A stall is told of in beats for so long.
+/// A stall is told of in beats for this long.
 const LATELY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -128,7 +128,7 @@ impl Voice {
         self.newest_beat
     }
 
-    /// A beat that whoever hears this node has by this time, or a later one.
+    /// Every peer that hears this node has this beat by now, or a later one.
     pub(crate) fn arrived(&self) -> Sequence {
         self.marks[0].1
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 /// What was observed goes to hands this often, and at once when it is worse than all before, but no more often than that.
 const REPORT_EVERY: Duration = Duration::from_secs(600);
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
-/// A lost frame counts among so many.
+/// A lost frame counts among this many.
 const LOSS_OVER: u64 = 5000;
 const BILLION: u64 = 1_000_000_000;
 
@@ -32,7 +32,7 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// A frame of a life that goes on came after so much silence, with so many missing before it. `limit`: the verdict
+    /// A frame of a life that goes on came after the silence `gap`, with `lost` frames missing before it. `limit`: the verdict
     /// time in force.
     pub(crate) fn note(&mut self, gap: Duration, lost: u64, limit: Duration) {
         self.since = self.since.max(gap);

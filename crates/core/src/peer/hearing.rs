@@ -91,7 +91,7 @@ impl Cluster {
         let number = message.sequence.unwrap_or_default();
         let (goes_on, before) = (peer.life.series.has_begun(), peer.life.series.last());
         peer.life.series.count(number, now);
-        // Who said goodbye stays gone in this life, and late frames change nothing. But a node whose disk was full
+        // A peer that said goodbye stays gone in this life, and late frames change nothing. But a node whose disk was full
         // began the same life once more: that hears what was said since.
         let ours = (self.life.identity.generation, proof_above);
         if peer.presence == Presence::Left && !answers_now(&message, &self.settings.me, ours) {
@@ -177,7 +177,7 @@ impl Cluster {
         // A Heartbeat's beats say nothing of its files; its other words do (heartbeat/heard.rs).
         let told = peer.life.files_differ;
         peer.life.files_differ = if beat.is_some() { differs } else { told };
-        // Whoever wishes or lets go waits for our answer; a regular beat would cost a keepalive.
+        // A peer that wishes or lets go waits for our answer; a regular beat would cost a keepalive.
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
         let about_us = beat.as_ref().and_then(|b| b.hears.iter().find(|h| h.node == self.settings.me).cloned());
         (peer.life.beat, peer.life.beat_number) = (beat, number);

@@ -103,7 +103,7 @@ impl Life {
         self.remembered = None;
     }
 
-    /// How far it was heard, when the disk should know that: every so many messages, or at once where anything is new. `changed`:
+    /// How far it was heard, when the disk should know that: at fixed intervals, or at once where anything is new. `changed`:
     /// what is written beside it is.
     pub(crate) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
         let (generation, sequence) = (self.generation?, self.newest());

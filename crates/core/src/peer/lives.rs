@@ -13,7 +13,7 @@ use crate::settings::Failback;
 use crate::time::ms;
 use std::time::Duration;
 
-/// Older lives are told of once in so long, as anybody can invent any number of them.
+/// Older lives are told of once in this time, as anybody can invent any number of them.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a message stands to what was heard before.
@@ -30,7 +30,7 @@ pub(crate) enum Freshness {
 }
 
 impl Peer {
-    /// Its known life goes on, with that number: whoever spoke of another one, or from far ahead, is somebody else. But a word that
+    /// Its known life goes on, with that number: a sender that spoke of another one, or from far ahead, is somebody else. But a word that
     /// is no beat waits already where much was missed before it.
     pub(super) fn drop_candidate(&mut self, heard: Sequence) -> Option<Candidate> {
         let candidate = self.candidate.take()?;
@@ -124,7 +124,7 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.unstopped.doubt(&message);
         let grew = Candidate::offer(&mut peer.candidate, link, message);
-        // A node that was started anew wants to hear us, whoever spoke in its name.
+        // A node that was started anew wants to hear us, even if a stranger spoke in its name.
         if grew && self.clock.now.since(self.voice.last_said) >= HURRY {
             self.voice.speak_now();
         }

@@ -16,7 +16,7 @@ const HURRIED_MAX: u8 = 25;
 /// Bounds of the pause between them.
 const FASTEST: Duration = Duration::from_millis(100);
 const SLOWEST: Duration = Duration::from_millis(200);
-/// Without flow control nothing is acknowledged; so many beats with rising numbers must do.
+/// Without flow control nothing is acknowledged; this many beats with rising numbers must do.
 const BEATS_ENOUGH: u8 = 2;
 
 impl Cluster {

@@ -10,9 +10,9 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// So many in a row, with nothing believed between, are no damaged beats any more.
+/// This many in a row, with nothing believed between, are no damaged beats any more.
 const ROW: u32 = 3;
-/// Who only bears the name of a peer, from a place where it was never heard, keeps groups from being taken for so long and
+/// A sender that only bears the name of a peer, from a place where it was never heard, keeps groups from being taken for this long and
 /// no longer: anybody on the network can write a name.
 const STRANGE_PLACE_MAX: Duration = Duration::from_secs(600);
 
@@ -57,7 +57,7 @@ impl Row {
         *row = Some(Row { why, link, count, since, last: now, placed, told });
     }
 
-    /// Until when it stands for a living sender, if it is a row; `fresh`: so long after each frame.
+    /// Until when it stands for a living sender, if it is a row; `fresh`: this long after each frame.
     pub(crate) fn until(&self, fresh: Duration) -> Option<Moment> {
         let strange = (self.last + fresh).min(self.since + STRANGE_PLACE_MAX);
         let until = self.placed.map_or(strange, |at| strange.max(at + fresh));

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 /// More than this lost at once is not asked for; the count begins anew, as in Heartbeat.
 pub(crate) const MISSING_MAX: u64 = 250;
-/// A missing number is asked for after so long: Heartbeat sends some frames in inverted order, and on a serial line the
+/// A missing number is asked for after this long: Heartbeat sends some frames in inverted order, and on a serial line the
 /// next frame is a tenth of a second behind.
 const FIRST_ASK: Duration = Duration::from_millis(100);
-/// And again each time after so long.
+/// And again each time after this long.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// So many requests leave together at most; the next ones go [`ASK_PAUSE`] later.
+/// This many requests leave together at most; the next ones go [`ASK_PAUSE`] later.
 const ASKS_AT_ONCE: usize = 32;
 const ASK_PAUSE: Duration = Duration::from_millis(100);
 /// After ten seconds without an answer a number is given up. The original asks for ever.

@@ -13,7 +13,7 @@ pub(crate) struct Unstopped {
     /// In earlier lives. A recording of a newer life must not make that go away.
     before: BTreeSet<GroupId>,
     /// In the newest beat that was not believed, with its number. It may be a recording, but one of something true:
-    /// whoever plays it beside those of an older life must not make that go away either.
+    /// a replay of it beside those of an older life must not make that go away either.
     doubted: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
     /// What the disk knows.
     #[serde(default)]

@@ -199,7 +199,7 @@ pub(crate) fn verdict_time(peer: &Peer, timing: Timing) -> Option<Duration> {
     }
 }
 
-/// A node that was gone gets its own groups back, whoever moved them before, once it has been there for long enough.
+/// A node that was gone gets its own groups back, even those moved by hand, once it has been there for long enough.
 pub(super) fn owed_home(groups: &mut [crate::group::Group], node: &NodeName) {
     for group in groups.iter_mut().filter(|g| g.settings.home() == Some(node)) {
         if let Some(hold) = group.hold_mut() {

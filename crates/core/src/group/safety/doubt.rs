@@ -33,7 +33,7 @@ pub(crate) enum Doubt {
     JustMaintained { silent: NodeName },
     /// Silent since a maintenance that was ended before its time: nobody could be asked whether its addresses are still there.
     MayHaveStayed { silent: NodeName },
-    /// Silent, and a link of ours works again since a moment ago: whoever lives on it was not heard yet.
+    /// Silent, and a link of ours works again since a moment ago: a peer on it was not heard yet.
     JustReconnected { silent: NodeName },
     /// Silent, and with more than two nodes silence alone proves nothing.
     NeedsLease { silent: NodeName },

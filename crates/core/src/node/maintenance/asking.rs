@@ -74,7 +74,7 @@ fn prepare(
             None => return Err(orders::no_group(cluster, key)),
         }
     }
-    // Who is at work on the others counts on it.
+    // A person at work on the others counts on it.
     let forgets = |group: &Group| {
         let id = group.settings.id;
         cluster.is_maintained(id) && !groups.is_empty() && !groups.contains(&id)

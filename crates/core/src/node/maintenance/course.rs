@@ -41,7 +41,7 @@ impl Cluster {
         if self.maintenance.is_on() { self.maintenance.until.since(self.clock.now) } else { Duration::ZERO }
     }
 
-    /// The groups here whose addresses stay until its end, whatever becomes of this process: for so many seconds from that
+    /// The groups here whose addresses stay until its end, whatever becomes of this process: for `lifetime_s` from that
     /// moment, so that they are gone before anybody else may take them.
     pub fn stays(&self) -> Option<(Vec<GroupId>, Moment, u32)> {
         let groups: Vec<GroupId> = self.entitled().filter(|group| self.is_maintained(*group)).collect();
