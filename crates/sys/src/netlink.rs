@@ -13,7 +13,7 @@ mod tables;
 mod watch;
 mod way;
 
-pub use address::{Added, Address, AddressOn, Removed};
+pub use address::{Added, Address, AddressOn, FOREVER, Removed};
 pub use link::Interface;
 pub use sourced::Sourced;
 pub use tables::Tables;

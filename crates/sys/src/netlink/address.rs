@@ -43,6 +43,12 @@ pub struct AddressOn {
 }
 
 impl AddressOn {
+    /// As it would be added or removed.
+    pub fn address(&self) -> Address {
+        let &AddressOn { index, ip, prefix, broadcast, .. } = self;
+        Address { index, ip, prefix, label: self.label.clone(), broadcast }
+    }
+
     /// True when `ip` lies in the network of this address. A host address has no network.
     pub fn network_contains(&self, ip: IpAddr) -> bool {
         let (own, other, bits) = match (self.ip, ip) {
@@ -88,7 +94,7 @@ pub(super) fn removed(result: Result<(), Errno>) -> io::Result<Removed> {
 }
 
 /// How the kernel writes that an address stays.
-pub(super) const FOREVER: u32 = u32::MAX;
+pub const FOREVER: u32 = u32::MAX;
 
 /// struct ifaddrmsg: family, length of the prefix, flags, scope, index.
 const HEADER: usize = 8;

@@ -5,7 +5,7 @@ use super::encode;
 use super::socket::word;
 
 /// A network interface.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Interface {
     pub index: u32,
     pub name: String,
@@ -20,6 +20,13 @@ pub struct Interface {
     pub loopback: bool,
     /// Nobody is asked for there, as on `lo`, `dummy0` and `ifb0`.
     pub mute: bool,
+}
+
+impl Interface {
+    /// Neighbours can be asked and told there.
+    pub fn is_ethernet(&self) -> bool {
+        self.mac.is_some() && self.broadcast && !self.loopback
+    }
 }
 
 /// struct ifinfomsg: family, pad, type (16 bits), index, flags, change.

@@ -8,7 +8,6 @@ mod inspect;
 pub mod lines;
 mod member;
 mod order;
-mod reconcile;
 mod runner;
 mod shared;
 mod start;
@@ -19,22 +18,21 @@ use crate::hands::agent::environment::Environment;
 use crate::hands::agent::systemd::Bus;
 use crate::hands::agent::{Limits, orphans};
 use crate::hands::following;
-use crate::hands::native::address::{self, Addresses, left_of};
 use crate::hands::native::mailto::Mailer;
+use crate::hands::network::{Network, seconds_left};
 use crate::hands::services::Services;
+use crate::hands::task::Task;
 use crate::hands::work::{Report, Work};
 use common::Commons;
 use order::Order;
 pub use runner::Runner;
 use shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{Configuration, Group};
 use systole_core::{Condition, GroupId, Input, Job, JobId, JobKind, Outcome, Reply};
-use systole_sys::wait::monotonic_ns;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -56,10 +54,8 @@ pub struct Executor {
     dropped: Vec<lines::Dropped>,
     /// Groups that are not stopped when heart is gone, for maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
-    /// The addresses of all groups, in order.
-    known: Arc<[IpAddr]>,
     /// They watch the addresses, and whether this node leads.
-    keepers: Vec<JoinHandle<()>>,
+    watchers: Vec<Task>,
 }
 
 /// What differs in a test: how long things may take, and where mail goes.
@@ -105,42 +101,20 @@ impl Executor {
     /// Begins to watch the addresses that it will hold; touches no resource yet.
     pub fn with(configuration: &Configuration, reports: UnboundedSender<Report>, around: &Surroundings) -> Executor {
         let services = Services::new(reports.clone());
-        let addresses = Addresses::new(configuration.address_lifetime_s());
+        let network =
+            Network::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
         let before = around.run_dir.as_deref().and_then(lines::read).unwrap_or_default();
         let book = around.run_dir.as_deref().map(|run_dir| lines::Book::new(run_dir, &configuration.groups, &before));
         let commons = Commons::of(&configuration.groups, &before);
-        let shared = Arc::new(Shared { addresses, reports, services, commons, book });
+        let shared = Arc::new(Shared { network, reports, services, commons, book });
         let (groups, dropped) = runners(configuration, around, &shared, &before);
-        let noted = Arc::clone(&shared);
-        let tell = move |level, text| noted.note(level, text);
-        let keeper = tokio::spawn(address::keep(Arc::clone(&shared.addresses), tell));
-        let mut known: Vec<IpAddr> = groups.values().flat_map(|runner| runner.specs()).map(|spec| spec.ip).collect();
-        known.sort_unstable();
-        let in_order = Arc::from(known.as_slice());
-        let rivals = address::watch(Arc::clone(&shared.addresses), known, shared.reports.clone());
-        let reconciler = reconcile::reconcile(Arc::clone(&shared), groups.values().map(Arc::clone).collect());
-        let hosts = configuration.pings.iter().flat_map(|ping| ping.hosts.clone()).collect();
-        let outside = address::verify(Arc::clone(&shared.addresses), hosts, shared.reports.clone());
-        let fixed = tokio::spawn(address::tell_fixed(Arc::clone(&shared.addresses), shared.reports.clone()));
-        let routes = tokio::spawn(address::follow_routes(Arc::clone(&shared.addresses), shared.reports.clone()));
-        let of = groups.values().map(|runner| (runner.id, runner.specs())).collect();
-        // The first look is over before heart hears that hands is ready.
-        let places =
-            tokio::spawn(address::Places::new(Arc::clone(&shared.addresses), of, shared.reports.clone()).follow());
-        let others = [tokio::spawn(rivals), tokio::spawn(reconciler), tokio::spawn(outside)];
-        let foresight =
-            tokio::spawn(foresight::foresee(Arc::clone(&shared), groups.values().map(Arc::clone).collect()));
-        let followers = configuration.groups.iter().filter_map(|group| following::begin(group, &shared.reports));
-        let keepers = [keeper, fixed, routes, places, foresight].into_iter().chain(others).chain(followers).collect();
-        Executor {
-            groups,
-            running: BTreeMap::new(),
-            spared: Default::default(),
-            known: in_order,
-            keepers,
-            dropped,
-            shared,
-        }
+        let specs = groups.values().map(|runner| (runner.id, runner.specs())).collect();
+        let ping_nodes = configuration.pings.iter().flat_map(|ping| ping.hosts.clone()).collect();
+        let runners = groups.clone();
+        let mut watchers = shared.network.watch(specs, ping_nodes, move |group| runners.get(&group)?.is_here());
+        watchers.push(Task::spawn(foresight::foresee(Arc::clone(&shared), groups.values().cloned().collect())));
+        watchers.extend(configuration.groups.iter().filter_map(|group| following::begin(group, &shared.reports)));
+        Executor { groups, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
     }
 
     /// Ends the task of a group's job. Jobs run on this very thread, so one that has not finished will not any more.
@@ -217,26 +191,23 @@ impl Executor {
     pub fn keep(&mut self, groups: &[GroupId], since_ns: u64) {
         let runners: Vec<_> = groups.iter().filter_map(|group| self.groups.get(group)).collect();
         let specs: Vec<_> = runners.iter().flat_map(|runner| runner.specs()).collect();
-        if !specs.is_empty()
-            && let Err(why) = self.shared.addresses.keep_on(&specs, since_ns)
-        {
-            self.shared.note(Level::Error, why);
-        }
+        self.shared.network.addresses.lock().renew(&specs, since_ns);
         runners.into_iter().for_each(|runner| runner.announce_adopted());
     }
 
     pub fn maintain(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
-        let left = Duration::from_secs(left_of(lifetime_s, since_ns, monotonic_ns()).into());
+        let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
         self.spared = (groups.iter().copied().collect(), (!groups.is_empty()).then(|| Instant::now() + left));
         let runners = groups.iter().filter_map(|group| self.groups.get(group));
         let specs: Vec<_> = runners.flat_map(|runner| runner.specs()).collect();
-        self.shared.addresses.stay(&specs, since_ns.saturating_add(u64::from(lifetime_s) * 1_000_000_000));
+        let until_ns = since_ns.saturating_add(u64::from(lifetime_s) * 1_000_000_000);
+        self.shared.network.addresses.lock().leases.extend(&specs, until_ns);
     }
 
     pub fn leave(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
         // Longer than its addresses nothing of it may stay without a daemon: another node takes it then, and two would write to
         // one disk.
-        let left = Duration::from_secs(left_of(lifetime_s, since_ns, monotonic_ns()).into());
+        let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
         if self.spares_for().is_none() {
             self.spared = (groups.iter().copied().collect(), Some(Instant::now() + left));
         }
@@ -249,18 +220,17 @@ impl Executor {
             });
         }
         // Nothing that is seen from now on is told to anybody, nor put back.
-        self.keepers.iter().for_each(JoinHandle::abort);
+        self.watchers.clear();
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
             runner.stop_watching();
-            runner.leave_addresses(since_ns, lifetime_s);
+            runner.leave_addresses(seconds_left(lifetime_s, since_ns));
         }
     }
 
     pub fn probe(&mut self, group: GroupId, span: Duration) {
         let Some(runner) = self.groups.get(&group).cloned() else { return };
-        let known = Arc::clone(&self.known);
         tokio::spawn(async move {
-            let wire = runner.ask_the_wire(&known, span).await;
+            let wire = runner.probe(span).await;
             // After the main loop has gone there is nobody to tell.
             let _ = runner.shared.reports.send(Report::News(Input::Reply(Reply::Probed { group, wire })));
         });
@@ -296,7 +266,7 @@ impl Work for Executor {
         if let Some(book) = &self.shared.book {
             let run_dir = book.run_dir();
             orphans::end(run_dir);
-            self.shared.addresses.recover_routes(run_dir, &self.shared.reports);
+            self.shared.network.addresses.lock().source_routes.recover(run_dir);
             if let Err(error) = book.write() {
                 let text =
                     format!("{}: {error}; a changed haresources is not compared after a restart", run_dir.display());
@@ -305,7 +275,7 @@ impl Work for Executor {
         }
         let still = self.shared.commons.stand_still().await;
         self.dropped.drain(..).for_each(lines::Dropped::stop);
-        if self.shared.addresses.sweep(self.groups.values().any(|runner| runner.hands_over())) {
+        if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
             self.shared
                 .note(Level::Info, "What was left of a move that a killed daemon had begun is removed.".to_owned());
         }
@@ -340,7 +310,7 @@ impl Work for Executor {
             // An end for them, also where addresses have none: nobody may be left to take them away.
             let lifetime_s = u32::try_from(left.as_secs().max(1)).unwrap_or(u32::MAX);
             let runners = spared.iter().filter_map(|group| self.groups.get(group));
-            runners.for_each(|runner| runner.leave_addresses(monotonic_ns(), lifetime_s));
+            runners.for_each(|runner| runner.leave_addresses(lifetime_s));
         }
         let ending = |group: &GroupId| !spared.contains(group);
         let busy: Vec<GroupId> = self.running.keys().copied().filter(ending).collect();
@@ -367,7 +337,6 @@ fn runs_whole(outcome: &Outcome) -> bool {
 
 impl Drop for Executor {
     fn drop(&mut self) {
-        self.keepers.iter().for_each(JoinHandle::abort);
         // They hold what they watch.
         self.groups.values().for_each(|runner| runner.stop_watching());
         for running in self.running.values() {

@@ -3,6 +3,7 @@
 
 use super::agent::environment;
 use super::agent::process::{Call, Turn, exit_words};
+use super::task::Task;
 use super::watching::{answer, status};
 use super::work::Report;
 use crate::machine::listening;
@@ -17,7 +18,6 @@ use systole_core::{GroupId, Input, Lead};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 /// An address is to follow within a second or two.
@@ -31,9 +31,9 @@ const PAGE_MAX: u64 = 64 * 1024;
 const REWORDED: Duration = Duration::from_secs(10);
 
 /// Nothing for a group that follows nobody.
-pub fn begin(group: &Group, reports: &UnboundedSender<Report>) -> Option<JoinHandle<()>> {
+pub fn begin(group: &Group, reports: &UnboundedSender<Report>) -> Option<Task> {
     let what = group.follow.clone()?;
-    Some(tokio::spawn(follow(group.id, what, reports.clone())))
+    Some(Task::spawn(follow(group.id, what, reports.clone())))
 }
 
 async fn follow(group: GroupId, what: Check, reports: UnboundedSender<Report>) {

@@ -14,7 +14,7 @@ use super::keeping::Keeping;
 use super::keys::Proves;
 use super::log::Log;
 use super::memory::Memory;
-use super::native::neighbours::Neighbours;
+use super::network::Neighbours;
 use super::news::Fact;
 use super::notices::Notices;
 use super::pauses::Pauses;

@@ -9,6 +9,7 @@ pub mod found;
 pub mod hooks;
 pub mod log;
 pub mod native;
+pub mod network;
 pub mod page;
 
 mod asks;
@@ -33,6 +34,7 @@ mod record;
 mod services;
 mod shutdown;
 mod silences;
+mod task;
 #[cfg(test)]
 pub mod testing;
 #[cfg(test)]
@@ -303,7 +305,7 @@ fn sit_down(
         ("SIGQUIT", SignalKind::quit()),
     ];
     let signals = kinds.into_iter().map(|(name, kind)| Ok((name, signal(kind)?)));
-    let neighbours = native::neighbours::Neighbours::new(&begin.configuration, to_heart.clone());
+    let neighbours = network::Neighbours::new(&begin.configuration, to_heart.clone());
     let history = history::History::open(begin, to_heart.clone(), reporter.clone());
     let comparing = comparing::Comparing::new(&begin.configuration, to_heart.clone(), Arc::clone(&history));
     let ways = notices::Ways::new(&begin.configuration, &native::mailto::Mailer::default());

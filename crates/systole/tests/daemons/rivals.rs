@@ -1,6 +1,6 @@
 //! Other machines on the wire that claim the service address, with real daemons on machines of the lab: named, answered, and
 //! what answers for everybody keeps nobody from taking over. And who announces what after a daemon was killed.
-//! Not here: the bounds of it (hands, native/address/rivals).
+//! Not here: the bounds of it (hands, network/rivals).
 use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, kill, pair, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::net::IpAddr;

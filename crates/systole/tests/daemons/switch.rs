@@ -1,6 +1,6 @@
 //! A switch that loses frames and shows its lights all the same, while the null-modem lives: the service is where clients reach it,
 //! and nothing moves for a fault that no move would mend.
-//! Not here: who is asked for that (hands, native/neighbours), the same in virtual time (scenarios/switch-*).
+//! Not here: who is asked for that (hands, network/neighbours), the same in virtual time (scenarios/switch-*).
 use crate::pair::{DEADTIME, HARESOURCES, Pair, pair};
 use std::time::{Duration, Instant};
 use systole_lab::Client;

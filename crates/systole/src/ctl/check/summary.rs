@@ -2,7 +2,7 @@
 
 use crate::hands::hooks::STATUS;
 use crate::hands::hooks::script::{self, Verdict};
-use crate::hands::native::address::can_hand_over;
+use crate::hands::network::can_hand_over;
 use std::path::Path;
 use systole_config::{Configuration, Resource, ResourceKind, duration};
 

@@ -2,6 +2,7 @@
 //! Not here: taking the address first where nobody serves (core).
 
 use super::runner::Runner;
+use crate::hands::network::kernel;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -9,8 +10,8 @@ impl Runner {
     /// What to do if that is why a warm service did not start here; `why` is what it said.
     pub fn cure_of_binding(&self, why: &str) -> Option<String> {
         let specs = self.specs();
-        let here = self.shared.addresses.present(&specs).ok()?;
-        let missing = specs.iter().zip(here).filter(|(_, here)| !here).map(|(spec, _)| spec.ip);
+        let here = kernel::present(&specs).ok()?;
+        let missing = specs.iter().filter(|spec| !here.contains(spec)).map(|spec| spec.ip);
         let (ip, setting) = missing.map(|ip| (ip, setting_of(ip))).find(|(_, setting)| is_off(setting))?;
         let says_so = why.to_lowercase().contains("assign requested address");
         let guess = if says_so { "it listens" } else { "if it listens" };

@@ -5,6 +5,7 @@
 use super::member::Member;
 use super::runner::{Knowledge, Runner};
 use crate::hands::agent::process::Turn;
+use crate::hands::network::kernel;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -199,7 +200,7 @@ impl Runner {
     pub fn is_explained(&self, at: usize) -> bool {
         let is_here = |runner: &Runner| {
             runner.memory().knowledge == Knowledge::Something
-                || self.shared.addresses.present(&runner.specs()).is_ok_and(|all| all.contains(&true))
+                || kernel::present(&runner.specs()).is_ok_and(|all| !all.is_empty())
         };
         self.sharers(at).iter().any(|(runner, _)| is_here(runner))
     }

@@ -5,6 +5,7 @@ use super::member::Member;
 use super::runner::{Knowledge, Runner};
 use crate::bridge::Level;
 use crate::hands::agent::State;
+use crate::hands::network::kernel;
 use crate::hands::watching;
 use systole_core::Condition;
 
@@ -47,21 +48,21 @@ impl Runner {
             condition => condition,
         };
         // The kernel takes its addresses away by themselves: they are there by a right that somebody had just now.
-        let there =
-            if condition == Condition::Stopped { Vec::new() } else { self.shared.addresses.there(&self.specs()) };
+        let there = if condition == Condition::Stopped { None } else { kernel::present(&self.specs()).ok() };
+        let there = there.unwrap_or_default();
         let condition = match condition {
             // One has expired while a slow service was asked, or is missing.
             Condition::Running if there.len() < self.specs().len() => Condition::Partial,
             condition => condition,
         };
-        let lasting = self.shared.addresses.lasting_s(&there);
+        let lasting = there.first().and_then(|_| kernel::snapshot().ok()?.lasting_s(&there));
         let condition = match (condition, lasting) {
             (Condition::Running, Some(for_s)) => Condition::Lasts { for_s },
             (Condition::Partial, Some(for_s)) => Condition::LastsInPart { for_s },
             (condition, _) => condition,
         };
         if !matches!(condition, Condition::Stopped | Condition::Partial) {
-            self.shared.addresses.adopt(&there);
+            self.shared.network.addresses.lock().adopt(&there);
             self.note_routes();
             let announces = self.announces();
             self.memory().adopted = !announces;
@@ -106,10 +107,10 @@ impl Runner {
             Member::Mail(_) | Member::Broken { .. } => None,
             Member::Agent(agent) => Some(agent.status(&self.turn).await),
             // One address of several: not yet, or no longer, all of it; a start adds the rest, a stop removes it.
-            Member::Addresses { specs, .. } => Some(match self.shared.addresses.present(specs) {
+            Member::Addresses { specs, .. } => Some(match kernel::present(specs) {
                 Err(why) => State::Halfway(why),
-                Ok(there) if there.iter().all(|there| *there) => State::Running,
-                Ok(there) if there.iter().any(|there| *there) => State::Halfway("not all of them are there".to_owned()),
+                Ok(there) if there.len() == specs.len() => State::Running,
+                Ok(there) if !there.is_empty() => State::Halfway("not all of them are there".to_owned()),
                 Ok(_) => State::Stopped,
             }),
         }

@@ -6,6 +6,7 @@ use super::order::Order;
 use super::runner::Runner;
 use super::stop::Part;
 use crate::bridge::Level;
+use crate::hands::network::kernel;
 use crate::state;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -133,7 +134,7 @@ impl Runner {
     pub(super) fn runs_by_earlier_line(&self) -> bool {
         let Some(earlier) = self.memory().earlier.clone() else { return false };
         let specs = [self.specs(), earlier.specs()].concat();
-        let here = self.shared.addresses.present(&specs).is_ok_and(|there| there.contains(&true));
+        let here = kernel::present(&specs).is_ok_and(|there| !there.is_empty());
         if !here {
             self.forget_earlier();
         }
@@ -150,7 +151,7 @@ impl Dropped {
     /// Where its address is here it ran here: that goes at once, as nobody claims it any more, and the rest is stopped.
     pub(super) fn stop(self) {
         let Dropped { runner, group, was_ending } = self;
-        let is_here = || runner.shared.addresses.present(&runner.specs()).is_ok_and(|there| there.contains(&true));
+        let is_here = || kernel::present(&runner.specs()).is_ok_and(|there| !there.is_empty());
         if !was_ending && !is_here() {
             return;
         }

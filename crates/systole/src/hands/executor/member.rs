@@ -5,9 +5,9 @@ use super::Surroundings;
 use crate::hands::agent::Agent;
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::systemd::Bus;
-use crate::hands::native::address::AddressSpec;
 use crate::hands::native::mailto::MailTo;
 use std::sync::Arc;
+use systole_config::address::AddressSpec;
 use systole_config::{Configuration, Group, Resource, ResourceKind};
 
 /// What is started and stopped as one.

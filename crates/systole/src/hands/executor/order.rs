@@ -29,7 +29,7 @@ impl Runner {
     /// Heart is gone, and renews nothing: stops what may run, in the order of the line while the right to the addresses lasts.
     /// When it ends another node may take them, whatever still runs here. True when nothing is left, verified.
     pub async fn release(&self) -> bool {
-        let left = self.shared.addresses.right_left(&self.specs());
+        let left = self.shared.network.addresses.lock().leases.safe_for(&self.specs());
         if !self.may_run() || left.is_zero() {
             self.drop_addresses();
         }

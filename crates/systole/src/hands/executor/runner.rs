@@ -9,8 +9,9 @@ use super::stop::Part;
 use crate::bridge::Level;
 use crate::hands::agent::Agent;
 use crate::hands::agent::process::Turn;
-use crate::hands::native::address::{AddressSpec, Handover, service};
+use crate::hands::network::{Handover, service};
 use crate::hands::services::{UnderWay, What};
+use crate::hands::task::Task;
 use crate::hands::watching::{self, Question};
 use crate::hands::work::Report;
 use crate::machine::family::Leftover;
@@ -20,8 +21,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_config::Group;
+use systole_config::address::AddressSpec;
 use systole_core::{GroupId, Input, JobKind, NodeName, Outcome, Wire};
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// Between two looks at what could not be stopped.
@@ -66,8 +67,8 @@ pub struct Memory {
     pub adopted: bool,
     /// What has to end before the group runs by its line, which was another one in the last life of this program.
     pub earlier: Option<Arc<Runner>>,
-    announcing: Option<JoinHandle<()>>,
-    watching: Option<JoinHandle<()>>,
+    announcing: Option<Task>,
+    watching: Option<Task>,
 }
 
 impl Memory {
@@ -102,7 +103,7 @@ pub struct Runner {
     pub(super) commons: BTreeMap<usize, Arc<Common>>,
     pub(super) disks: Vec<Disk>,
     /// Where planned moves can do without a lost connection.
-    handover: Option<Arc<Handover>>,
+    handover: Option<Handover>,
     pub(super) shared: Arc<Shared>,
     memory: Mutex<Memory>,
 }
@@ -114,7 +115,8 @@ impl Runner {
         let mut services = members.iter().filter(|member| matches!(member, Member::Agent(_))).peekable();
         // What is to be started on the other node first would only be waited for longer.
         let possible = pair && services.peek().is_some() && services.all(Member::is_warm);
-        let handover = possible.then(|| Handover::new(group.id, Arc::clone(&shared.addresses)));
+        let handover =
+            possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
         let (commons, disks) = (shared.commons.among(group, &members), common::disks(group, &members));
         Runner { id: group.id, key: group.key.clone(), members, turn, commons, disks, handover, shared, memory }
     }
@@ -123,20 +125,20 @@ impl Runner {
     pub async fn work(&self, kind: JobKind, with: Option<&NodeName>, order: Order) -> Outcome {
         if kind == JobKind::Start
             && with.is_none()
-            && let Some(other) = self.shared.addresses.overtaken(&self.specs())
+            && let Some(other) = self.shared.network.probes.overtaken(&self.specs())
         {
             let text = format!("{}: {other} takes {} in this moment, so it is not started here", self.key, other.ip);
             self.note(Level::Warn, text);
             return Outcome::Cancelled;
         }
         let Some(handover) = &self.handover else { return self.do_it(kind, order).await };
-        let (specs, tell) = (self.specs(), |level, text| self.note(level, format!("{}: {text}", self.key)));
+        let (specs, warn) = (self.specs(), |text| self.note(Level::Warn, format!("{}: {text}", self.key)));
         match (kind, with) {
-            (JobKind::Start, Some(from)) => handover.take(&specs, from, &tell).await,
-            (JobKind::Start, None) => handover.open(self.is_held()),
-            (JobKind::Yield, Some(to)) => handover.give(&specs, to, &tell).await,
+            (JobKind::Start, Some(from)) => handover.take(&specs, from, warn).await,
+            (JobKind::Start, None) => handover.make_way(self.is_held()),
+            (JobKind::Yield, Some(to)) => handover.give(&specs, to, warn).await,
             (JobKind::Yield | JobKind::Stop, _) => handover.end(),
-            (JobKind::Cool, _) => handover.finished(&specs).await,
+            (JobKind::Cool, _) => handover.drained(&specs).await,
             (JobKind::Warm | JobKind::Inspect | JobKind::Announce, _) => {}
         }
         let outcome = self.do_it(kind, order).await;
@@ -167,7 +169,7 @@ impl Runner {
 
     /// Tells the network who has its addresses, as far as they are there.
     pub fn announce(&self) -> Outcome {
-        match self.shared.addresses.announce(&self.specs()) {
+        match self.shared.network.addresses.lock().announce(&self.specs()) {
             Ok(()) => Outcome::Done,
             Err(why) => Outcome::Failed { why },
         }
@@ -175,7 +177,7 @@ impl Runner {
 
     /// Reads ahead what is slow to read.
     pub async fn prepare(&self) {
-        self.shared.addresses.prepare(&self.specs());
+        self.shared.network.addresses.lock().prepare(&self.specs());
         for member in &self.members {
             if let Member::Agent(agent) = member {
                 agent.prepare().await;
@@ -222,6 +224,12 @@ impl Runner {
         self.memory().knowledge != Knowledge::Nothing
     }
 
+    /// The same, or `None` before anybody has looked.
+    pub fn is_here(&self) -> Option<bool> {
+        let knowledge = self.memory().knowledge;
+        (knowledge != Knowledge::Unknown).then_some(knowledge == Knowledge::Something)
+    }
+
     /// Every address of the group.
     pub fn specs(&self) -> Vec<AddressSpec> {
         let of = |member: &Member| match member {
@@ -234,7 +242,7 @@ impl Runner {
     /// A script may have set routes from its addresses; neither Apache nor a unit does.
     pub fn note_routes(&self) {
         if self.members.iter().any(|member| matches!(member, Member::Agent(agent) if !agent.proves_its_start())) {
-            self.shared.addresses.note_routes(&self.specs());
+            self.shared.network.addresses.lock().source_routes.learn(&self.specs());
         }
     }
 
@@ -246,16 +254,16 @@ impl Runner {
         self.stop_announcing();
         self.handover.iter().for_each(|handover| handover.end());
         if !specs.is_empty()
-            && let Err(why) = self.shared.addresses.release(&specs)
+            && let Err(why) = self.shared.network.release(&specs)
         {
             self.note(Level::Error, why);
         }
     }
 
-    /// They stay for so many seconds after that moment, for a next life of this program to find them.
-    pub fn leave_addresses(&self, since_ns: u64, lifetime_s: u32) {
+    /// They stay for this many seconds, for the next daemon to find them.
+    pub fn leave_addresses(&self, seconds: u32) {
         self.handover.iter().for_each(|handover| handover.end());
-        if let Err(why) = self.shared.addresses.leave(&self.specs(), since_ns, lifetime_s) {
+        if let Err(why) = self.shared.network.addresses.lock().leave(&self.specs(), seconds) {
             self.note(Level::Error, format!("{why}; it may be gone before the next systoled is there"));
         }
     }
@@ -267,20 +275,17 @@ impl Runner {
         }
         let specs = self.specs();
         if !specs.is_empty() {
-            self.shared.addresses.repair(&|level, text| self.note(level, text));
-            if let Err(why) = self.shared.addresses.announce(&specs) {
-                self.note(Level::Warn, why);
-            }
+            self.shared.network.announce_adopted(&specs);
             self.go_on_announcing();
         }
     }
 
-    /// Who has its addresses now, and whether a service answers through a living one. `known`: those of all groups.
-    pub async fn ask_the_wire(&self, known: &[IpAddr], span: Duration) -> Wire {
-        let (addresses, specs) = (&self.shared.addresses, self.specs());
+    /// Who has its addresses now, and whether a service answers through a living one.
+    pub async fn probe(&self, span: Duration) -> Wire {
+        let (probes, specs) = (&self.shared.network.probes, self.specs());
         match self.web_port().await {
-            Some(port) => addresses.ask_graded(&specs, known, span, |ip| service::answers(ip, port, span)).await,
-            None => addresses.ask(&specs, known, span).await.told(None),
+            Some(port) => probes.probe_with_service(&specs, span, |ip| service::answers(ip, port, span)).await,
+            None => probes.probe(&specs, span).await.for_core(None),
         }
     }
 
@@ -322,21 +327,19 @@ impl Runner {
     /// Watches what runs until [`Runner::stop_watching`], or until something has failed and was reported.
     pub fn watch(self: &Arc<Self>) {
         let runner = Arc::clone(self);
-        let task = tokio::spawn(async move {
+        let task = Task::spawn(async move {
             let (at, why) = watching::group(&runner).await;
             let now = Instant::now();
             (runner.memory().failed, runner.memory().failed_at) = (Some(at), Some(now));
             runner.shared.failed(runner.id, why);
         });
-        if let Some(old) = self.memory().watching.replace(task) {
-            old.abort();
-        }
+        self.memory().watching = Some(task);
     }
 
     /// What could not be stopped may end by itself; that is reported, unless [`Runner::stop_watching`] comes before it.
     pub fn await_end(self: &Arc<Self>) {
         let runner = Arc::clone(self);
-        let task = tokio::spawn(async move {
+        let task = Task::spawn(async move {
             loop {
                 tokio::time::sleep(LOOK_AGAIN).await;
                 if runner.has_ended().await {
@@ -345,31 +348,18 @@ impl Runner {
                 }
             }
         });
-        if let Some(old) = self.memory().watching.replace(task) {
-            old.abort();
-        }
+        self.memory().watching = Some(task);
     }
 
     pub fn stop_watching(&self) {
-        if let Some(task) = self.memory().watching.take() {
-            task.abort();
-        }
+        self.memory().watching = None;
     }
 
     /// Repeats the announcements of all addresses of the group until [`Runner::stop_announcing`].
     pub fn go_on_announcing(&self) {
-        let (specs, shared) = (self.specs(), Arc::clone(&self.shared));
-        if specs.is_empty() {
-            return;
-        }
-        let task = tokio::spawn(async move {
-            let tell = |level, text| shared.note(level, text);
-            shared.addresses.announce_on(&specs, &tell).await;
-        });
-        let mut memory = self.memory();
-        memory.adopted = false;
-        if let Some(old) = memory.announcing.replace(task) {
-            old.abort();
+        let (specs, mut memory) = (self.specs(), self.memory());
+        if !specs.is_empty() {
+            (memory.adopted, memory.announcing) = (false, Some(self.shared.network.keep_announcing(specs)));
         }
     }
 
@@ -381,14 +371,6 @@ impl Runner {
     pub fn stop_announcing(&self) {
         let mut memory = self.memory();
         memory.adopted = false;
-        if let Some(task) = memory.announcing.take() {
-            task.abort();
-        }
-    }
-}
-
-impl Drop for Runner {
-    fn drop(&mut self) {
-        self.stop_announcing();
+        memory.announcing = None;
     }
 }

@@ -4,19 +4,18 @@
 use super::common::Commons;
 use super::lines;
 use crate::bridge::Level;
-use crate::hands::native::address::Addresses;
+use crate::hands::network::Network;
 use crate::hands::services::Services;
 use crate::hands::work::Report;
 use crate::protocol::decision::Stage;
 use crate::text::clean;
-use std::sync::Arc;
 use systole_core::{GroupId, Input, JobId, Outcome};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// What all groups share.
 #[derive(Debug)]
 pub struct Shared {
-    pub addresses: Arc<Addresses>,
+    pub network: Network,
     pub reports: UnboundedSender<Report>,
     pub services: Services,
     pub commons: Commons,

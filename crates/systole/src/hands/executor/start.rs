@@ -95,7 +95,7 @@ impl Runner {
         match member {
             Member::Broken { why, .. } => Err(why.clone()),
             Member::Addresses { specs, .. } => {
-                let taken = self.shared.addresses.take(specs).await?;
+                let taken = self.shared.network.take(specs).await?;
                 if let Some(why) = taken.unannounced {
                     self.note(Level::Warn, why);
                 }

@@ -99,7 +99,7 @@ impl Runner {
             }
             Member::Addresses { specs, .. } => {
                 self.stop_announcing();
-                self.shared.addresses.release(specs)
+                self.shared.network.release(specs)
             }
             Member::Agent(agent) => {
                 let handling = self.handle(at).await;

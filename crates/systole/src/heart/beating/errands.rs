@@ -1,5 +1,5 @@
 //! What hands is asked to find out about machines on the networks of this node: whether a silent peer is there, and who else
-//! answers. Not here: asking them (hands, native/neighbours/), what follows from the answers (core).
+//! answers. Not here: asking them (hands, network/neighbours/), what follows from the answers (core).
 
 use super::Heart;
 use crate::bridge::{Errand, ToHands};

@@ -1,6 +1,6 @@
 //! The right of this node to its service addresses: it counts from our last beat, because from there the others count
 //! our silence, and hands hears of it in time to tell the kernel. A heart that does not run renews nothing.
-//! Not here: the kernel's side (hands, native/address/lifetime.rs).
+//! Not here: the kernel's side (hands, network/addresses/leases.rs).
 
 use super::Heart;
 use crate::bridge::{Errand, ToHands};

@@ -1,0 +1,100 @@
+//! A lease is the right to keep an address for one lifetime. Heart renews it with its beats, and the kernel removes the address
+//! when that stops. So a node whose heart is stopped or killed loses its addresses.
+//! Not here: telling the kernel (writer.rs), which node gets a lease (core, `Cluster::entitled`).
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_config::address::AddressSpec;
+use systole_sys::wait::monotonic_ns;
+
+const SECOND_NS: u64 = 1_000_000_000;
+/// The kernel counts whole seconds. A grant may arrive this late without costing one. `Timing::address_lifetime_s` allows for it.
+const SLACK_NS: u64 = 300_000_000;
+
+#[derive(Debug, Default)]
+pub struct Leases {
+    /// `None`: nothing expires.
+    lifetime_s: Option<u32>,
+    /// The moment of the last grant, `None` for an adopted address that has had none. An address without an entry may be taken,
+    /// because a job of heart is a grant by itself.
+    granted_ns: BTreeMap<IpAddr, Option<u64>>,
+    /// During maintenance a granted lease lasts until then, whatever becomes of heart.
+    extended_ns: BTreeMap<IpAddr, u64>,
+}
+
+impl Leases {
+    pub fn new(lifetime_s: Option<u32>) -> Leases {
+        Leases { lifetime_s, ..Leases::default() }
+    }
+
+    /// A grant that is older than the last one changes nothing.
+    pub fn grant(&mut self, ip: IpAddr, since_ns: u64) {
+        let granted = self.granted_ns.entry(ip).or_default();
+        *granted = Some(since_ns).max(*granted);
+    }
+
+    /// Replaces all earlier extensions. The kernel learns of it with the next renewal.
+    pub fn extend(&mut self, specs: &[AddressSpec], until_ns: u64) {
+        self.extended_ns = specs.iter().map(|spec| (spec.ip, until_ns)).collect();
+    }
+
+    /// An earlier daemon left the address. Nothing may prolong its stay before heart grants that.
+    pub fn adopt(&mut self, ip: IpAddr) {
+        self.granted_ns.entry(ip).or_default();
+    }
+
+    /// A job of heart takes the addresses. An error if the lease of one has lapsed.
+    pub fn admit(&mut self, specs: &[AddressSpec]) -> Result<(), String> {
+        self.granted_ns.retain(|ip, granted| granted.is_some() || specs.iter().all(|spec| spec.ip != *ip));
+        let Some(AddressSpec { ip, .. }) = specs.iter().find(|spec| !self.may_add(spec.ip)) else { return Ok(()) };
+        Err(format!("{ip}: heart has not run for a lifetime of the address, so it may not be here"))
+    }
+
+    pub fn end(&mut self, ip: IpAddr) {
+        self.granted_ns.remove(&ip);
+    }
+
+    /// May the address be on this node at this moment?
+    pub fn runs(&self, ip: IpAddr) -> bool {
+        let unlimited = self.lifetime_s.is_none() || !self.granted_ns.contains_key(&ip);
+        unlimited || self.end_ns(ip).is_some_and(|end_ns| monotonic_ns() < end_ns.max(self.extended_ns(ip)))
+    }
+
+    /// To add an address, a whole second must be left.
+    pub fn may_add(&self, ip: IpAddr) -> bool {
+        self.left_s(ip) != Some(0)
+    }
+
+    /// Whole seconds for the kernel. `None` if nothing expires.
+    pub fn left_s(&self, ip: IpAddr) -> Option<u32> {
+        let lifetime_s = self.lifetime_s?;
+        let Some(granted_ns) = self.granted_ns.get(&ip) else { return Some(lifetime_s) };
+        let extended_s = u32::try_from(self.extended_ns(ip).saturating_sub(monotonic_ns()) / SECOND_NS).unwrap_or(0);
+        Some(granted_ns.map_or(0, |since_ns| seconds_left(lifetime_s, since_ns).max(extended_s)))
+    }
+
+    /// How long no other node will take any of them, if heart renews nothing more. Zero if nothing expires.
+    pub fn safe_for(&self, specs: &[AddressSpec]) -> Duration {
+        let end_ns = specs.iter().map(|spec| self.end_ns(spec.ip)).min().flatten().unwrap_or(0);
+        Duration::from_nanos(end_ns.saturating_sub(monotonic_ns()))
+    }
+
+    fn end_ns(&self, ip: IpAddr) -> Option<u64> {
+        Some((*self.granted_ns.get(&ip)?)?.saturating_add(u64::from(self.lifetime_s?) * SECOND_NS))
+    }
+
+    fn extended_ns(&self, ip: IpAddr) -> u64 {
+        self.extended_ns.get(&ip).copied().unwrap_or(0)
+    }
+}
+
+/// Whole seconds that are left of a lifetime which began at `since_ns` of the monotonic clock.
+pub fn seconds_left(lifetime_s: u32, since_ns: u64) -> u32 {
+    let whole_ns = u64::from(lifetime_s) * SECOND_NS + SLACK_NS;
+    let left_s = whole_ns.saturating_sub(monotonic_ns().saturating_sub(since_ns)) / SECOND_NS;
+    u32::try_from(left_s).unwrap_or(lifetime_s).min(lifetime_s)
+}
+
+#[cfg(test)]
+mod tests;

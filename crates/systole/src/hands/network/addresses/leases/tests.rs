@@ -1,0 +1,61 @@
+//! Leases end by themselves, and only those that were granted.
+
+use super::*;
+use crate::hands::network::testing::spec;
+
+const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
+
+/// A lease of two seconds that was granted this long ago.
+fn granted(ago_ms: u64) -> Leases {
+    let mut leases = Leases::new(Some(2));
+    leases.grant(IP, monotonic_ns() - ago_ms * 1_000_000);
+    leases
+}
+
+fn state(leases: &Leases) -> (bool, Option<u32>) {
+    (leases.runs(IP), leases.left_s(IP))
+}
+
+#[test]
+fn a_lease_that_is_not_renewed_ends() {
+    assert_eq!(state(&Leases::new(Some(2))), (true, Some(2)), "nothing was granted or taken yet");
+    let states = [0, 1000, 1500, 3000].map(|ago_ms| state(&granted(ago_ms)));
+    assert_eq!(states, [(true, Some(2)), (true, Some(1)), (true, Some(0)), (false, Some(0))]);
+    let mut leases = granted(0);
+    leases.grant(IP, 1);
+    assert_eq!(state(&leases), (true, Some(2)), "an older grant changes nothing");
+    assert!(
+        granted(1500).admit(&[spec("192.0.2.7")]).is_err_and(|why| why.starts_with("192.0.2.7: heart has not run"))
+    );
+}
+
+#[test]
+fn maintenance_extends_what_was_granted() {
+    let (mut leases, specs, until_ns) = (granted(3000), [spec("192.0.2.7")], monotonic_ns() + 600 * SECOND_NS);
+    leases.extend(&specs, until_ns);
+    assert!(matches!(state(&leases), (true, Some(598..))));
+    leases.extend(&[], 0);
+    assert_eq!(state(&leases), (false, Some(0)));
+    leases.end(IP);
+    leases.adopt(IP);
+    leases.extend(&specs, until_ns);
+    assert_eq!(state(&leases), (false, Some(0)), "its owner is not known");
+}
+
+#[test]
+fn without_a_lifetime_nothing_ends() {
+    let mut leases = Leases::new(None);
+    leases.grant(IP, 1);
+    assert_eq!(state(&leases), (true, None));
+}
+
+#[test]
+fn an_adopted_address_has_no_lease_before_heart_grants_one() {
+    let mut leases = granted(0);
+    leases.adopt(IP);
+    assert_eq!(state(&leases), (true, Some(2)), "granted before");
+    leases.end(IP);
+    leases.adopt(IP);
+    assert_eq!(state(&leases), (false, Some(0)));
+    assert_eq!((leases.admit(&[spec("192.0.2.7")]), state(&leases)), (Ok(()), (true, Some(2))), "a job of heart");
+}

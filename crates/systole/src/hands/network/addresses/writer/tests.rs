@@ -1,0 +1,69 @@
+//! A kernel that refuses lifetimes: the real one, asked for a lifetime of zero.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use super::{FOREVER, Fixed};
+use crate::hands::network::testing::{node, spec};
+use crate::hands::testing::{cable, in_private_network, ip};
+use crate::hands::work::Report;
+use systole_sys::wait::monotonic_ns;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+/// The next list, and the lines of the log before it.
+async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<String>) {
+    let mut lines = Vec::new();
+    loop {
+        match reports.recv().await.unwrap() {
+            Report::Fixed(all) => return (all, lines),
+            Report::Note { text, .. } => lines.push(text),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() {
+    in_private_network(|| async {
+        cable();
+        let (network, mut reports) = node(Some(9));
+        for (word, net) in [("10.9.0.7/24/left", "10.9.0.7/24"), ("fd09::7/64/left", "fd09::7/64")] {
+            let specs = [spec(word)];
+            let ends = || {
+                let shown = ip(&format!("-o addr show dev left to {}", specs[0].ip));
+                assert!(shown.contains(net), "{shown}");
+                !shown.contains("valid_lft forever")
+            };
+            // Refused when it is added.
+            network.addresses.lock().writer.longest_s = 0;
+            network.take(&specs).await.unwrap();
+            assert!(!ends());
+            let (all, lines) = next(&mut reports).await;
+            assert_eq!((all.len(), all[0].address, all[0].interface.as_str()), (1, specs[0].ip, "left"));
+            assert!(all[0].why.contains("Invalid argument"), "{all:?}");
+            assert!(
+                lines.len() == 1 && lines[0].contains(&format!("lifetime for {} on left", specs[0].ip)),
+                "{lines:?}"
+            );
+            // Still refused, which is nothing new; then taken.
+            network.addresses.lock().renew(&specs, monotonic_ns());
+            assert!(!ends());
+            network.addresses.lock().writer.longest_s = FOREVER;
+            network.addresses.lock().renew(&specs, monotonic_ns());
+            assert!(ends());
+            assert_eq!(next(&mut reports).await, (vec![], vec![]));
+            // Refused when it is renewed: it does not go away at the end of what it has.
+            network.addresses.lock().writer.longest_s = 0;
+            network.addresses.lock().renew(&specs, monotonic_ns());
+            assert!(!ends());
+            assert_eq!(next(&mut reports).await.0.len(), 1);
+            // Given up.
+            network.release(&specs).unwrap();
+            assert_eq!(next(&mut reports).await, (vec![], vec![]));
+        }
+        // One that is there already, with an end that somebody else gave it.
+        ip("addr add 10.9.0.8/24 dev left valid_lft 30 preferred_lft 30");
+        network.take(&[spec("10.9.0.8/24/left")]).await.unwrap();
+        let shown = ip("-o addr show dev left to 10.9.0.8");
+        assert!(shown.contains("valid_lft forever"), "{shown}");
+        assert_eq!(next(&mut reports).await.0.len(), 1);
+    });
+}

@@ -1,0 +1,89 @@
+//! The difference between the service addresses that are wanted and those that are present. Pure.
+//! Not here: what is done about it (upkeep/).
+
+use super::snapshot::Snapshot;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use systole_config::address::AddressSpec;
+use systole_sys::netlink::AddressOn;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Want {
+    /// Held, and its lease allows to add it.
+    Here,
+    /// Held, but heart has not renewed its lease. Another node may have it.
+    Lapsed,
+    /// Its group does not run on this node.
+    Elsewhere,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Drift {
+    /// Wanted, and not present.
+    pub missing: BTreeSet<IpAddr>,
+    /// Gone with their lease.
+    pub expired: BTreeSet<IpAddr>,
+    /// Wanted, but unusable: the kernel's duplicate address detection has failed.
+    pub duplicate: BTreeSet<IpAddr>,
+    /// In a network whose primary address is a held one, although the machine has an address of its own there.
+    pub ahead: BTreeSet<IpAddr>,
+    /// Present, and not wanted.
+    pub stray: BTreeSet<IpAddr>,
+}
+
+impl Drift {
+    pub fn between<'a>(wanted: impl Iterator<Item = (&'a AddressSpec, Want)>, present: &Snapshot) -> Drift {
+        let (mut drift, mut held) = (Drift::default(), Vec::new());
+        for (spec, want) in wanted {
+            held.extend((want != Want::Elsewhere).then_some(spec.ip));
+            let kind = match (want, present.has(spec)) {
+                (Want::Here, false) => &mut drift.missing,
+                (Want::Here, true) if present.find(spec).any(|on| on.dad_failed) => &mut drift.duplicate,
+                (Want::Lapsed, false) => &mut drift.expired,
+                (Want::Elsewhere, true) => &mut drift.stray,
+                _ => continue,
+            };
+            kind.insert(spec.ip);
+        }
+        held.sort_unstable();
+        let (held, own): (Vec<&AddressOn>, Vec<_>) =
+            present.addresses.iter().partition(|on| held.binary_search(&on.ip).is_ok());
+        for primary in held.iter().filter(|on| on.ip.is_ipv4() && !on.secondary) {
+            let beside = |on: &AddressOn| {
+                (on.index, on.prefix) == (primary.index, primary.prefix) && primary.network_contains(on.ip)
+            };
+            if own.iter().any(|on| on.secondary && beside(on)) {
+                drift.ahead.extend(held.iter().filter(|on| beside(on)).map(|on| on.ip));
+            }
+        }
+        drift
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hands::network::testing::spec;
+
+    fn on(network: u8, host: u8) -> AddressOn {
+        let ip = [10, network, 0, host].into();
+        let (label, broadcast, valid_s) = (None, None, None);
+        let (secondary, tentative, dad_failed, routeless) = (true, false, false, false);
+        AddressOn { index: 2, ip, prefix: 24, label, broadcast, secondary, tentative, dad_failed, routeless, valid_s }
+    }
+
+    #[test]
+    fn each_difference_has_its_kind_and_what_is_right_has_none() {
+        use Want::{Elsewhere, Here, Lapsed};
+        let primary = |on| AddressOn { secondary: false, ..on };
+        let failed = |on| AddressOn { dad_failed: true, ..on };
+        let mut present = vec![primary(on(9, 99)), on(9, 1), failed(on(9, 2)), failed(on(9, 3)), on(9, 4)];
+        present.extend([primary(on(8, 1)), on(8, 2), on(8, 99), primary(on(7, 1))]);
+        let wanted = (1..).zip([Here, Here, Lapsed, Elsewhere, Here, Lapsed, Elsewhere]);
+        let mut wanted: Vec<_> = wanted.map(|(host, want)| (spec(&format!("10.9.0.{host}")), want)).collect();
+        wanted.extend(["10.8.0.1", "10.8.0.2", "10.7.0.1"].map(|ip| (spec(ip), Here)));
+        let drift = Drift::between(wanted.iter().map(|(spec, want)| (spec, *want)), &Snapshot::new(vec![], present));
+        let [duplicate, stray, missing, expired] = [2, 4, 5, 6].map(|host| [on(9, host).ip].into());
+        assert_eq!(drift, Drift { missing, expired, duplicate, ahead: [on(8, 1).ip, on(8, 2).ip].into(), stray });
+    }
+}

@@ -1,0 +1,98 @@
+//! The TCP connections that this machine has at some of its addresses, as the kernel lists them.
+//! Not here: what follows from them.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// The lists of the network namespace of the reading thread; a socket for both families stands in the second.
+const LISTS: [&str; 2] = ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"];
+
+/// States by the kernel's numbers (net/tcp_states.h).
+const FIN_WAIT2: u8 = 5;
+/// TIME_WAIT, CLOSE and LISTEN.
+const NO_CONNECTION: [u8; 3] = [6, 7, 10];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Flow {
+    pub client: SocketAddr,
+    pub here: SocketAddr,
+    /// This side has closed, and the client has acknowledged that.
+    pub finished: bool,
+}
+
+/// All connections of clients to `ips`.
+pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, String> {
+    // A busy server has a long list, and the kernel takes its time.
+    let read = move || {
+        let mut flows = Vec::new();
+        for list in LISTS {
+            match std::fs::read_to_string(list) {
+                Ok(text) => flows.extend(text.lines().filter_map(|line| flow(line, &ips))),
+                // A kernel without IPv6.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                Err(error) => return Err(format!("{list}: {error}")),
+            }
+        }
+        Ok(flows)
+    };
+    tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+}
+
+/// `sl local_address rem_address st ...`; `None` for the headline and for everything that is not asked for.
+fn flow(line: &str, ips: &[IpAddr]) -> Option<Flow> {
+    let mut words = line.split_ascii_whitespace().skip(1);
+    let (here, client) = (end(words.next()?)?, end(words.next()?)?);
+    let state = u8::from_str_radix(words.next()?, 16).ok()?;
+    let ours = ips.contains(&here.ip()) && !NO_CONNECTION.contains(&state);
+    ours.then_some(Flow { client, here, finished: state == FIN_WAIT2 })
+}
+
+/// Address and port in hexadecimal digits; the address as words in the byte order of the machine.
+fn end(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    let word = |at: usize| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
+    let ip = match address.len() {
+        8 => Ipv4Addr::from(word(0)?).into(),
+        // An IPv4 address on a socket for both families is one.
+        32 => {
+            let octets = [word(0)?, word(8)?, word(16)?, word(24)?].concat();
+            Ipv6Addr::from(<[u8; 16]>::try_from(octets).ok()?).to_canonical()
+        }
+        _ => return None,
+    };
+    Some(SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::hands::testing::{in_private_network, ip};
+    use std::net::{TcpListener, TcpStream};
+
+    #[test]
+    fn connections_to_the_asked_addresses_are_found_on_both_kinds_of_sockets() {
+        in_private_network(|| async {
+            ip("link set lo up");
+            ip("addr add fd09::9/128 dev lo");
+            let wanted = ["127.0.0.9", "fd09::9"].map(|ip| ip.parse::<IpAddr>().unwrap());
+            let mut kept = Vec::new();
+            for listener in [TcpListener::bind("127.0.0.9:81"), TcpListener::bind("[::]:82")] {
+                let listener = listener.unwrap();
+                let port = listener.local_addr().unwrap().port();
+                for at in wanted.into_iter().chain([Ipv4Addr::LOCALHOST.into()]) {
+                    // The other address listens at one of them only.
+                    let Ok(client) = TcpStream::connect((at, port)) else { continue };
+                    kept.push((listener.accept().unwrap().0, client));
+                }
+            }
+            assert_eq!(kept.len(), 4);
+            // The clients' own ends are at other addresses.
+            let found = to(wanted.to_vec()).await.unwrap();
+            // The IPv6 client is on this machine, and has its own end at the asked address too.
+            let ports = found.iter().map(|flow| flow.here.port()).filter(|port| *port < 1024).collect::<Vec<_>>();
+            assert_eq!(ports, [81, 82, 82], "{found:?}");
+            let client = kept.first().unwrap().1.local_addr().unwrap();
+            assert_eq!(found[0].client, client);
+        });
+    }
+}

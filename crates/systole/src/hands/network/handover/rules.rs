@@ -1,0 +1,226 @@
+//! The rules for the kernel's packet filter while a service moves, and the program that sets them.
+//! Not here: when, and for how long.
+//!
+//! All rules are in a table of our own, which is removed as a whole. If the daemon dies first, whatever could do harm ends by
+//! itself, because the elements of its set have a lifetime.
+
+use super::flows::Flow;
+use crate::hands::agent::environment::PATH;
+use crate::hands::agent::process::{Call, Turn, exit_words};
+use crate::hands::network::snapshot::Segment;
+use crate::hands::network::wire::{Mac, spell};
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use systole_sys::netlink::Interface;
+
+/// How long packets of the other node's connections are forwarded to it.
+pub const FORWARDS: Duration = Duration::from_secs(60);
+/// The old owner answers for an address until another machine does, but no longer than this.
+pub const ANSWERS: Duration = Duration::from_secs(10);
+/// New connections that can be recorded during a move. Each takes about 100 bytes.
+const FLOWS_MAX: u32 = 262_144;
+/// The program takes some milliseconds, or something is wrong.
+const LIMIT: Duration = Duration::from_secs(5);
+const LOOK: Duration = Duration::from_millis(2);
+/// An argument of a program may have 128 KiB.
+const ARGUMENT: usize = 100_000;
+/// Elements of a set in one line.
+const ELEMENTS: usize = 1_000;
+
+/// One interface with addresses of one family that move.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Side {
+    pub interface: Interface,
+    /// The other node's hardware address, if that node may have connections.
+    pub other: Option<Mac>,
+    pub ips: Vec<IpAddr>,
+}
+
+impl Side {
+    /// One for each segment on an Ethernet.
+    pub fn all(segments: Vec<Segment>) -> Result<Vec<Side>, String> {
+        let side = |Segment { interface, ips, .. }| match interface.name.contains(['"', '\\']) {
+            true => Err(format!("the interface {} has a name that nft does not understand", interface.name)),
+            false => Ok(Side { interface, other: None, ips }),
+        };
+        segments.into_iter().filter(|segment| segment.interface.is_ethernet()).map(side).collect()
+    }
+
+    fn ips(&self) -> String {
+        listed(self.ips.iter().map(IpAddr::to_string))
+    }
+
+    pub fn is_v6(&self) -> bool {
+        self.ips.iter().any(IpAddr::is_ipv6)
+    }
+
+    pub fn is_like(&self, other: &Side) -> bool {
+        (self.interface.index, self.is_v6()) == (other.interface.index, other.is_v6())
+    }
+}
+
+/// How the packet filter speaks of a family of addresses, and what our sets for it are called.
+struct Family {
+    ip: &'static str,
+    kind: &'static str,
+    tcp: &'static str,
+    ours: &'static str,
+    sends: &'static str,
+}
+
+const V4: Family = Family { ip: "ip", kind: "ipv4_addr", tcp: "ip protocol tcp", ours: "ours", sends: "sends" };
+const V6: Family = Family { ip: "ip6", kind: "ipv6_addr", tcp: "ip6 nexthdr tcp", ours: "ours6", sends: "sends6" };
+
+fn family(v6: bool) -> Family {
+    if v6 { V6 } else { V4 }
+}
+
+fn listed(all: impl Iterator<Item = String>) -> String {
+    all.collect::<Vec<_>>().join(", ")
+}
+
+/// Makes the table, and records each new connection to this node. A switch may flood the port with packets for others.
+pub fn recording(table: &str, sides: &[Side]) -> String {
+    let mut text = empty(table);
+    for (at, side) in sides.iter().enumerate() {
+        let (device, ips, Family { ip, kind, ours, .. }) = (&side.interface.name, side.ips(), family(side.is_v6()));
+        let _ = write!(
+            text,
+            "add set netdev {table} {ours} {{ type {kind} . inet_service . {kind} . inet_service; \
+             size {FLOWS_MAX}; flags dynamic; }}\n\
+             add chain netdev {table} record{at} {{ type filter hook ingress device \"{device}\" priority -310; }}\n\
+             add rule netdev {table} record{at} meta pkttype host {ip} daddr {{ {ips} }} tcp flags & (syn | ack) == syn \
+             add @{ours} {{ {ip} saddr . tcp sport . {ip} daddr . tcp dport }}\n"
+        );
+    }
+    text
+}
+
+/// Forwards to the other node what belongs to no connection of this one. `flows` are older than the recording. A packet that the
+/// other node has forwarded stays here, so none goes round in circles.
+pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
+    let lasting = |side: &Side| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARDS.as_secs())));
+    let mut text = String::new();
+    let (six, four): (Vec<&Flow>, Vec<&Flow>) = flows.iter().partition(|flow| flow.here.is_ipv6());
+    for (flows, Family { ours, .. }) in [(four, V4), (six, V6)] {
+        for flows in flows.chunks(ELEMENTS) {
+            let one = |flow: &&Flow| {
+                let (client, here) = (flow.client, flow.here);
+                format!("{} . {} . {} . {}", client.ip(), client.port(), here.ip(), here.port())
+            };
+            let _ = writeln!(text, "add element netdev {table} {ours} {{ {} }}", listed(flows.iter().map(one)));
+        }
+    }
+    for (at, side) in sides.iter().enumerate() {
+        let Some(other) = side.other else { continue };
+        let (device, own, other) = (&side.interface.name, spell(side.interface.mac.unwrap_or_default()), spell(other));
+        let Family { ip, kind, tcp, ours, sends } = family(side.is_v6());
+        let _ = write!(
+            text,
+            "add set netdev {table} {sends} {{ type {kind}; flags timeout; }}\n\
+             add element netdev {table} {sends} {{ {} }}\n\
+             add chain netdev {table} send{at} {{ type filter hook ingress device \"{device}\" priority -300; }}\n\
+             add rule netdev {table} send{at} meta pkttype host {ip} daddr @{sends} {tcp} ether saddr != {other} \
+             tcp flags & (syn | ack) != syn {ip} saddr . tcp sport . {ip} daddr . tcp dport != @{ours} \
+             ether saddr set {own} ether daddr set {other} fwd to \"{device}\"\n",
+            lasting(side)
+        );
+    }
+    text
+}
+
+/// The old owner answers ARP until it hears that another machine has the addresses, so that no client waits. After that it never
+/// answers again. For IPv6 see draining.rs.
+pub fn answering(table: &str, sides: &[Side]) -> String {
+    let mut text = format!(
+        "add set netdev {table} answers {{ type ipv4_addr; flags timeout; }}\n\
+         add set netdev {table} taken {{ type ipv4_addr; size 65536; flags dynamic; }}\n"
+    );
+    for (at, side) in sides.iter().enumerate().filter(|(_, side)| !side.is_v6()) {
+        let (device, ips, own) = (&side.interface.name, side.ips(), spell(side.interface.mac.unwrap_or_default()));
+        let lasting = listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", ANSWERS.as_secs())));
+        let _ = write!(
+            text,
+            "add element netdev {table} answers {{ {lasting} }}\n\
+             add chain netdev {table} answer{at} {{ type filter hook ingress device \"{device}\" priority -305; }}\n\
+             add rule netdev {table} answer{at} arp saddr ip {{ {ips} }} ether saddr != {own} \
+             add @taken {{ arp saddr ip }} accept\n\
+             add rule netdev {table} answer{at} arp daddr ip {{ {ips} }} arp daddr ip @taken drop\n\
+             add rule netdev {table} answer{at} arp daddr ip {{ {ips} }} arp daddr ip != @answers drop\n"
+        );
+    }
+    text
+}
+
+pub fn empty(table: &str) -> String {
+    format!("add table netdev {table}\n")
+}
+
+/// Removes a table, also if it is gone: the site's firewall may have flushed everything.
+pub fn without(table: &str) -> String {
+    format!("add table netdev {table}\ndelete table netdev {table}\n")
+}
+
+/// The program, where it is usually found.
+fn program() -> Result<PathBuf, String> {
+    let found = PATH.split(':').map(|directory| Path::new(directory).join("nft")).find(|path| path.exists());
+    found.ok_or_else(|| "the program nft is missing (install the package nftables)".to_owned())
+}
+
+/// Would the kernel take such rules? Changes nothing.
+pub fn possible() -> Result<(), String> {
+    let program = program()?;
+    if !rustix::process::geteuid().is_root() {
+        return Err("or not; root is told which (`sudo systole check`)".to_owned());
+    }
+    let interface = Interface { name: "lo".to_owned(), mac: Some([2, 0, 0, 0, 0, 1]), ..Interface::default() };
+    let side = |ip| Side { other: interface.mac, interface: interface.clone(), ips: vec![ip] };
+    let sides = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(side);
+    let table = "systole_check";
+    let text = [recording(table, &sides), forwarding(table, &sides, &[]), answering(table, &sides)].concat();
+    let done =
+        std::process::Command::new(program).args(["--check", &text]).output().map_err(|e| format!("nft: {e}"))?;
+    if done.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&done.stderr);
+    Err(format!("the kernel refuses the rules for it: {}", said.lines().next().unwrap_or_default()))
+}
+
+/// Has the kernel take all of it at once, or nothing. `done`: does the kernel have it? The program itself ends later: it waits
+/// until every processor has forgotten what was there before. `turn` is its own until then.
+pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(), String> {
+    let call = Call {
+        program: program()?,
+        arguments: arguments(text),
+        environment: vec![("PATH".to_owned(), PATH.to_owned())],
+        deadline: LIMIT,
+    };
+    let mut run = std::pin::pin!(call.run(turn));
+    let ended = loop {
+        tokio::select! {
+            ended = &mut run => break ended,
+            () = tokio::time::sleep(LOOK) => if done() { return Ok(()) },
+        }
+    };
+    match ended {
+        Ok(done) if done.status.success() => Ok(()),
+        Ok(done) => Err(format!("nft ended with {}{}", exit_words(done.status), done.output.said())),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The program puts its arguments together again.
+fn arguments(text: &str) -> Vec<OsString> {
+    let mut all = vec![String::new()];
+    for line in text.split_inclusive('\n') {
+        match all.last_mut() {
+            Some(last) if last.len() + line.len() <= ARGUMENT => last.push_str(line),
+            _ => all.push(line.to_owned()),
+        }
+    }
+    all.into_iter().map(OsString::from).collect()
+}

@@ -1,0 +1,99 @@
+//! Tests of `handover` on one node; two of them are in tests/daemons/moves.rs.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, ip};
+use crate::hands::work::Work;
+use std::net::TcpListener;
+use std::process::Command;
+use std::time::Instant;
+use systole_config::Resource;
+use systole_core::{JobKind, Outcome};
+
+fn tables() -> String {
+    let out = Command::new("nft").args(["list", "tables"]).output().expect("this test needs nftables");
+    String::from_utf8_lossy(&out.stdout).into_owned()
+}
+
+const MOVED: [&str; 2] = ["10.9.0.7", "fd09::7"];
+
+fn routes() -> String {
+    ip("route show table local proto 115") + &ip("-6 route show table local proto 115")
+}
+
+/// Both of them, or neither.
+fn is_here() -> bool {
+    let all = ip("-o addr show dev left");
+    let here = MOVED.map(|ip| all.contains(ip));
+    assert_eq!(here[0], here[1], "{all}");
+    here[0]
+}
+
+fn group(stage: &Stage) -> Vec<Resource> {
+    let mut web = stage.agent("web", "");
+    web.watching.warm = Some(true);
+    vec![address("IPaddr2::10.9.0.7/24/left"), address("IPv6addr::fd09::7/64/left"), web]
+}
+
+/// An owner that has given its address away to a living node.
+async fn given(stage: &Stage) -> Bench {
+    let mut bench = Bench::one_of_two(vec![group(stage)], false);
+    bench.executor.inspect_all().await;
+    for kind in [JobKind::Warm, JobKind::Start] {
+        assert_eq!(bench.work(0, kind).await, Outcome::Done);
+    }
+    assert_eq!((is_here(), tables().as_str()), (true, ""), "nothing new where nothing moves by plan");
+    bench.begin_with(0, JobKind::Yield, Some("beta"));
+    assert_eq!(bench.next_done().await.1, Outcome::Done);
+    assert_eq!(bench.notes.iter().find(|note| note.starts_with("Warn")), None);
+    assert!(!is_here() && tables().contains("systole_"), "{}", tables());
+    assert!(MOVED.iter().all(|ip| routes().contains(ip)), "{}", routes());
+    TcpListener::bind("10.9.0.7:0").expect("it serves on");
+    bench
+}
+
+#[test]
+fn who_gave_an_address_away_and_takes_it_in_an_emergency_has_nothing_in_its_way() {
+    in_private_network(|| async {
+        cable();
+        let stage = Stage::new();
+        let mut bench = given(&stage).await;
+        let asked = Instant::now();
+        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        println!("taken in {:?}", asked.elapsed());
+        assert_eq!((is_here(), routes().as_str(), tables().as_str()), (true, "", ""));
+        // Nor in that of a plain release.
+        assert_eq!(bench.work(0, JobKind::Yield).await, Outcome::Done);
+        assert_eq!((is_here(), routes().as_str(), tables().as_str()), (false, "", ""));
+    });
+}
+
+#[test]
+fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
+    in_private_network(|| async {
+        cable();
+        let stage = Stage::new();
+        // Its tasks end with it, and nobody cleans up.
+        drop(given(&stage).await);
+        assert_ne!((routes().as_str(), tables().as_str()), ("", ""));
+        let other = Command::new("nft").arg("add table netdev site").status().unwrap();
+        assert!(other.success());
+        let mut bench = Bench::one_of_two(vec![group(&stage)], false);
+        bench.executor.inspect_all().await;
+        assert_eq!((routes().as_str(), tables().trim()), ("", "table netdev site"));
+        bench.note("left of a move that a killed daemon had begun").await;
+    });
+}
+
+#[test]
+fn who_takes_an_address_that_nobody_serves_on_says_what_is_lost() {
+    in_private_network(|| async {
+        cable();
+        let stage = Stage::new();
+        let mut bench = Bench::one_of_two(vec![group(&stage)], false);
+        bench.executor.inspect_all().await;
+        assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
+        bench.begin_with(0, JobKind::Start, Some("beta"));
+        assert_eq!(bench.next_done().await.1, Outcome::Done);
+        assert_eq!((is_here(), tables().as_str()), (true, ""));
+        bench.note("connections that were open on beta are lost in this move: beta does not serve on").await;
+    });
+}

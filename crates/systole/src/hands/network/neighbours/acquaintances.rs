@@ -1,0 +1,160 @@
+//! The hosts of one network. The list is bounded, and much the same on each node there, because all nodes hear the same
+//! broadcasts. Not here: sockets.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+use systole_core::Outsider;
+
+/// A host is forgotten after this much silence.
+const HOUR: Duration = Duration::from_secs(3600);
+/// A host that has answered is asked again after this time.
+const RENEW: Duration = Duration::from_secs(1200);
+const KEPT: usize = 64;
+/// Hosts that are asked beside the router. They are more than are told to heart, because some may be nodes of the cluster.
+const ASKED: usize = 6;
+const TOLD: usize = 4;
+/// A host that misses this many questions is not asked again.
+const TRIES: u32 = 3;
+
+#[derive(Debug, Clone, Copy)]
+struct Host {
+    heard: Instant,
+    answered: Option<Instant>,
+    /// The newest question has no answer yet.
+    open: bool,
+    missed: u32,
+}
+
+/// By the digest of their addresses, so that two nodes choose the same ones.
+#[derive(Debug, Default)]
+pub struct Acquaintances {
+    hosts: BTreeMap<(u32, IpAddr), Host>,
+    router: Option<IpAddr>,
+}
+
+impl Acquaintances {
+    pub fn set_router(&mut self, router: Option<IpAddr>, now: Instant) {
+        self.router = router;
+        router.into_iter().for_each(|ip| self.hear(ip, false, now));
+    }
+
+    /// The host has sent a frame. `answer`: it was no question.
+    pub fn hear(&mut self, ip: IpAddr, answer: bool, now: Instant) {
+        let new = Host { heard: now, answered: None, open: false, missed: 0 };
+        let host = self.hosts.entry((digest(ip), ip)).or_insert(new);
+        host.heard = now;
+        if answer && host.open {
+            (host.open, host.missed, host.answered) = (false, 0, Some(now));
+        }
+        while self.hosts.len() > KEPT {
+            let router = self.router;
+            let Some(last) = self.hosts.keys().rfind(|(_, ip)| Some(*ip) != router).copied() else { return };
+            self.hosts.remove(&last);
+        }
+    }
+
+    pub fn asked(&mut self, ip: IpAddr) {
+        if let Some(host) = self.hosts.get_mut(&(digest(ip), ip)) {
+            host.open = true;
+        }
+    }
+
+    /// The hosts that are due for a question, so that some are known to answer when it matters.
+    pub fn take_stale(&mut self, now: Instant) -> Vec<IpAddr> {
+        self.hosts.retain(|_, host| now.duration_since(host.heard) < HOUR);
+        self.hosts.values_mut().filter(|host| host.open).for_each(|host| host.missed = host.missed.saturating_add(1));
+        let due = |host: &Host| host.answered.is_none_or(|at| now.duration_since(at) >= RENEW);
+        let chosen = self.chosen(ASKED, |host, _| host.missed < TRIES);
+        chosen.into_iter().filter(|(_, host)| due(host)).map(|(ip, _)| ip).collect()
+    }
+
+    /// The router, and the first of those who have answered within the hour.
+    pub fn answering(&self, now: Instant, strange: impl Fn(IpAddr) -> bool) -> Vec<Outsider> {
+        let lately = |host: &Host| host.answered.is_some_and(|at| now.duration_since(at) < HOUR);
+        let chosen = self.chosen(TOLD, |host, ip| lately(host) && strange(ip));
+        let told = |(ip, host): (IpAddr, Host)| Outsider {
+            id: digest(ip),
+            address: ip.to_string(),
+            router: self.router == Some(ip),
+            answers: !host.open,
+        };
+        chosen.into_iter().map(told).collect()
+    }
+
+    /// The hosts that were heard lately, the router first.
+    pub fn heard(&self) -> Vec<IpAddr> {
+        self.chosen(KEPT, |_, _| true).into_iter().map(|(ip, _)| ip).collect()
+    }
+
+    fn chosen(&self, count: usize, fits: impl Fn(&Host, IpAddr) -> bool) -> Vec<(IpAddr, Host)> {
+        let fitting = || self.hosts.iter().map(|((_, ip), host)| (*ip, *host)).filter(|(ip, host)| fits(host, *ip));
+        let router = fitting().filter(|(ip, _)| Some(*ip) == self.router);
+        router.chain(fitting().filter(|(ip, _)| Some(*ip) != self.router).take(count)).collect()
+    }
+}
+
+/// FNV-1a, the same everywhere.
+fn digest(ip: IpAddr) -> u32 {
+    let mix = |sum: u32, byte: &u8| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+    match ip {
+        IpAddr::V4(ip) => ip.octets().iter().fold(0x811c_9dc5, mix),
+        IpAddr::V6(ip) => ip.octets().iter().fold(0x811c_9dc5, mix),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn host(n: u8) -> IpAddr {
+        [10, 9, 0, n].into()
+    }
+
+    fn told(known: &Acquaintances, now: Instant) -> Vec<(String, bool, bool)> {
+        known.answering(now, |_| true).into_iter().map(|one| (one.address, one.router, one.answers)).collect()
+    }
+
+    #[test]
+    fn two_nodes_choose_the_same_neighbours_whatever_they_heard_first() {
+        let now = Instant::now();
+        let chosen = |order: &mut dyn Iterator<Item = u8>| {
+            let mut known = Acquaintances::default();
+            for n in order {
+                known.hear(host(n), false, now);
+            }
+            known.set_router(Some(host(1)), now);
+            for ip in known.take_stale(now) {
+                known.asked(ip);
+                known.hear(ip, true, now);
+            }
+            told(&known, now)
+        };
+        let first = chosen(&mut (1..=200));
+        assert_eq!(first, chosen(&mut (1..=200).rev()));
+        assert_eq!(first.len(), 1 + TOLD);
+        assert_eq!(first[0], ("10.9.0.1".to_owned(), true, true));
+    }
+
+    #[test]
+    fn only_who_has_answered_is_told_and_only_for_an_hour() {
+        let (mut known, now) = (Acquaintances::default(), Instant::now());
+        known.hear(host(7), false, now);
+        known.hear(host(8), true, now);
+        assert_eq!(told(&known, now), [], "an answer to somebody else");
+        known.asked(host(8));
+        known.hear(host(8), true, now);
+        for _ in 0..TRIES {
+            assert_eq!(known.take_stale(now), [host(7)]);
+            known.asked(host(7));
+        }
+        assert!(known.take_stale(now).is_empty(), "one has answered, the other never does");
+        assert_eq!(told(&known, now), [("10.9.0.8".to_owned(), false, true)]);
+        known.asked(host(8));
+        assert_eq!(told(&known, now), [("10.9.0.8".to_owned(), false, false)]);
+        assert_eq!(told(&known, now + HOUR), []);
+        known.take_stale(now + HOUR);
+        assert!(known.hosts.is_empty());
+    }
+}

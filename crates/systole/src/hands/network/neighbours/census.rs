@@ -1,0 +1,122 @@
+//! Which hosts live on the networks that carry beats. A socket on each hears who asks for whom. No task waits at it: frames lie in
+//! the kernel's bounded queue until the next look.
+//! Not here: when to look and ask (neighbours.rs), whom (acquaintances.rs).
+
+use super::acquaintances::Acquaintances;
+use crate::hands::network::kernel;
+use crate::hands::network::snapshot::{Segment, Snapshot};
+use crate::hands::network::wire::asker::{Asker, Sent};
+use crate::hands::network::wire::pace::Need;
+use crate::media::resolve;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Instant;
+use systole_config::Configuration;
+use systole_core::Outsider;
+use systole_sys::netlink::{AddressOn, Interface};
+
+/// The router is asked in every round, any other host in one of this many. Ports that count ARP frames allow few.
+const ROUNDS: usize = 7;
+
+#[derive(Debug)]
+pub struct Census {
+    pub services: BTreeSet<IpAddr>,
+    /// Names of the interfaces that carry beats.
+    devices: BTreeSet<String>,
+    lans: BTreeMap<String, Lan>,
+}
+
+#[derive(Debug)]
+struct Lan {
+    asker: Asker,
+    hosts: Acquaintances,
+}
+
+impl Census {
+    pub fn new(configuration: &Configuration) -> Census {
+        Census {
+            services: configuration.service_addresses().into_iter().collect(),
+            devices: configuration.media.iter().filter_map(|medium| medium.device()).map(str::to_owned).collect(),
+            lans: BTreeMap::new(),
+        }
+    }
+
+    /// The interfaces that carry beats, and on which neighbours can be asked.
+    pub fn interfaces<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Interface> {
+        snapshot.interfaces.iter().filter(|i| i.up && i.carrier && i.is_ethernet() && self.devices.contains(&i.name))
+    }
+
+    /// This machine's own address in the network of `host`. `None` if the host is no neighbour on that interface.
+    pub fn source<'a>(&self, snapshot: &'a Snapshot, index: u32, host: IpAddr) -> Option<&'a AddressOn> {
+        snapshot.own(index, |ip| self.services.contains(ip)).find(|on| on.network_contains(host))
+    }
+
+    /// The hosts that were heard on an interface, the router first.
+    pub fn hosts(&self, interface: &str) -> Vec<IpAddr> {
+        self.lans.get(interface).map(|lan| lan.hosts.heard()).unwrap_or_default()
+    }
+
+    /// The hosts that have answered within the hour, except the `nodes` of the cluster.
+    pub fn outsiders(&self, interface: &str, nodes: &[IpAddr]) -> Vec<Outsider> {
+        let of = |lan: &Lan| lan.hosts.answering(Instant::now(), |ip| !nodes.contains(&ip));
+        self.lans.get(interface).map(of).unwrap_or_default()
+    }
+
+    /// Asks the outsiders whose turn it is.
+    pub fn ask(&mut self, interface: &str, nodes: &[IpAddr], round: usize) {
+        let (router, others): (Vec<_>, Vec<_>) = self.outsiders(interface, nodes).into_iter().partition(|o| o.router);
+        let due = router.iter().chain(others.get(round % ROUNDS)).filter_map(|host| host.address.parse().ok());
+        if let Some(lan) = self.lans.get_mut(interface) {
+            lan.ask(&due.collect::<Vec<_>>());
+        }
+    }
+
+    pub fn listen(&mut self) {
+        for Lan { asker, hosts } in self.lans.values_mut() {
+            for heard in asker.claims() {
+                if Some(heard.ip) != asker.source && !self.services.contains(&heard.ip) {
+                    hosts.hear(heard.ip, heard.wants.is_none(), Instant::now());
+                }
+            }
+        }
+    }
+
+    /// Follows changes of the interfaces, and asks the hosts that are new or were not asked for long.
+    pub fn update(&mut self) {
+        let Ok(snapshot) = kernel::snapshot() else { return };
+        let mut before = std::mem::take(&mut self.lans);
+        let update = |on: &Interface| Some((on.name.clone(), self.updated(before.remove(&on.name), on, &snapshot)?));
+        self.lans = self.interfaces(&snapshot).filter_map(update).collect();
+    }
+
+    fn updated(&self, before: Option<Lan>, on: &Interface, snapshot: &Snapshot) -> Option<Lan> {
+        let (is_service, now) = (|ip: &IpAddr| self.services.contains(ip), Instant::now());
+        let own = snapshot.own(on.index, is_service).min_by_key(|own| own.ip.is_ipv6())?;
+        let same = before.filter(|lan| lan.asker.segment.interface == *on && lan.asker.source == Some(own.ip));
+        let mut lan = same.or_else(|| {
+            let segment = Segment { interface: on.clone(), first: own.ip, prefix: own.prefix, ips: vec![own.ip] };
+            Some(Lan { asker: Asker::open(snapshot, segment, is_service).ok()?, hosts: Acquaintances::default() })
+        })?;
+        lan.asker.source = Some(own.ip);
+        let hosts = kernel::neighbours(on.index).into_iter().filter(|ip| ip.is_ipv6() == own.ip.is_ipv6());
+        hosts.filter(|ip| !is_service(ip)).for_each(|ip| lan.hosts.hear(ip, false, now));
+        let router = match own.ip {
+            IpAddr::V4(_) => resolve::gateway().ok().map(IpAddr::V4),
+            IpAddr::V6(_) => resolve::gateway6(&on.name).map(IpAddr::V6),
+        };
+        lan.hosts.set_router(router.filter(|ip| self.source(snapshot, on.index, *ip).is_some()), now);
+        let due = lan.hosts.take_stale(now);
+        lan.ask(&due);
+        Some(lan)
+    }
+}
+
+impl Lan {
+    fn ask(&mut self, hosts: &[IpAddr]) {
+        if self.asker.segment.first.is_ipv6() {
+            let _ = self.asker.hear_only(hosts);
+        }
+        let sent = hosts.iter().filter(|ip| self.asker.ask(**ip, Need::Normal) == Ok(Sent::Yes));
+        sent.for_each(|ip| self.hosts.asked(*ip));
+    }
+}

@@ -1,0 +1,120 @@
+//! Is a silent machine alive? Its kernel answers for its own addresses, whatever its daemon does. A witness is asked too, because
+//! silence proves nothing if nobody at all answers.
+//! Not here: when a machine is examined, and what follows (core).
+
+use super::census::Census;
+use crate::hands::network::kernel;
+use crate::hands::network::snapshot::{Segment, Snapshot};
+use crate::hands::network::wire::Mac;
+use crate::hands::network::wire::asker::{Asker, Sent};
+use crate::hands::network::wire::decoys::PROXY_AT;
+use crate::hands::network::wire::pace::Need;
+use crate::hands::task::Locked;
+use std::collections::BTreeSet;
+use std::iter::{once, repeat};
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_core::Pulse;
+use systole_sys::netlink::Interface;
+
+/// More turns would each wait for a busy processor.
+const TURNS: u32 = 4;
+/// Neighbours that are tried as witness. One is enough.
+const WITNESSES: usize = 3;
+/// A witness must answer within its turn this often in a row: on a slow network the machine's answer may still be on its way.
+/// The machine is asked as often, so that one lost frame decides nothing.
+const IN_A_ROW: u32 = 2;
+
+/// The examination on one segment.
+struct Examination {
+    asker: Asker,
+    /// The first one is asked.
+    witnesses: Vec<IpAddr>,
+    answers_in_a_row: u32,
+    /// Machines that have answered for the addresses.
+    answered: BTreeSet<Mac>,
+    decoys_asked: bool,
+    turns_asked: u32,
+}
+
+/// Asks at once, and several times within `span`. An answer counts at the end, when its sender has proved to be no proxy.
+pub async fn examine(census: &Locked<Census>, addresses: &[IpAddr], span: Duration) -> Pulse {
+    let mut all = open(&mut census.lock(), addresses);
+    for turn in 0..TURNS {
+        all.iter_mut().for_each(|one| one.ask(turn));
+        tokio::time::sleep(span / TURNS).await;
+        all.iter_mut().for_each(Examination::listen);
+        // Without decoys there is no proxy to wait for.
+        if all.iter().any(|one| one.lives() && one.asker.decoys.len() < PROXY_AT) {
+            break;
+        }
+    }
+    if all.iter().any(Examination::lives) {
+        Pulse::Beats
+    } else if all.iter().any(|one| one.turns_asked >= IN_A_ROW) {
+        Pulse::None { witnessed: all.iter().any(Examination::is_witnessed) }
+    } else {
+        Pulse::Unknown
+    }
+}
+
+/// One for each interface and family in which the machine is a neighbour.
+fn open(census: &mut Census, addresses: &[IpAddr]) -> Vec<Examination> {
+    let snapshot = kernel::snapshot().unwrap_or_default();
+    census.listen();
+    let segments = census.interfaces(&snapshot).flat_map(|interface| [(interface, false), (interface, true)]);
+    segments.filter_map(|(interface, v6)| Examination::open(census, &snapshot, interface, v6, addresses)).collect()
+}
+
+impl Examination {
+    fn open(census: &Census, snapshot: &Snapshot, on: &Interface, v6: bool, addresses: &[IpAddr]) -> Option<Self> {
+        let is_host = |ip: &IpAddr| ip.is_ipv6() == v6 && !census.services.contains(ip) && !snapshot.has_ip(*ip);
+        let source = |ip: &IpAddr| census.source(snapshot, on.index, *ip);
+        let mut seen: BTreeSet<IpAddr> = addresses.iter().copied().filter(is_host).collect();
+        seen.retain(|ip| source(ip).is_some());
+        let (first, ips) = (*seen.first()?, seen.iter().copied().collect());
+        let own = source(&first)?;
+        let others = census.hosts(&on.name).into_iter().chain(kernel::neighbours(on.index));
+        let witnesses: Vec<IpAddr> = others.filter(|ip| is_host(ip) && seen.insert(*ip)).take(WITNESSES).collect();
+        let segment = Segment { interface: on.clone(), first, prefix: own.prefix, ips };
+        let mut asker = Asker::open(snapshot, segment, |ip| census.services.contains(ip) || seen.contains(ip)).ok()?;
+        asker.source = Some(own.ip);
+        let _ = asker.hear_only(&witnesses);
+        let answered = BTreeSet::new();
+        Some(Examination { asker, witnesses, answers_in_a_row: 0, answered, decoys_asked: false, turns_asked: 0 })
+    }
+
+    fn ask(&mut self, turn: u32) {
+        let ask = |ip: &IpAddr, need| self.asker.ask(*ip, need) == Ok(Sent::Yes);
+        let needs = once(if turn < IN_A_ROW { Need::Normal } else { Need::Low }).chain(repeat(Need::Low));
+        let sent = self.asker.segment.ips.iter().zip(needs).filter(|(ip, need)| ask(ip, *need)).count();
+        self.turns_asked += u32::from(sent > 0);
+        if let Some(witness) = self.witnesses.first().filter(|_| !self.is_witnessed()) {
+            ask(witness, Need::Normal);
+        }
+        if !self.answered.is_empty() && !self.decoys_asked {
+            self.decoys_asked = self.asker.decoys.iter().filter(|ip| ask(ip, Need::Normal)).count() >= PROXY_AT;
+        }
+    }
+
+    fn listen(&mut self) {
+        let claims = self.asker.claims();
+        self.answered.extend(claims.iter().filter(|one| self.asker.segment.ips.contains(&one.ip)).map(|one| one.mac));
+        let Some(witness) = self.witnesses.first() else { return };
+        // A question of the witness does not show that it hears this node.
+        if claims.iter().any(|claim| claim.ip == *witness && claim.wants.is_none()) {
+            self.answers_in_a_row += 1;
+        } else if !self.is_witnessed() {
+            self.answers_in_a_row = 0;
+            self.witnesses.rotate_left(1);
+        }
+    }
+
+    fn is_witnessed(&self) -> bool {
+        self.answers_in_a_row >= IN_A_ROW
+    }
+
+    fn lives(&self) -> bool {
+        self.answered.iter().any(|mac| !self.asker.suspects.is_proxy(*mac))
+    }
+}

@@ -1,0 +1,120 @@
+//! Neighbours on a cable of a private network whose other end has many addresses.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use super::*;
+use crate::hands::network::testing::Far;
+use crate::hands::testing::{cable, configuration, in_private_network, ip};
+use systole_config::Medium;
+use systole_core::{Input, Outsider, Pulse, Reply};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+const SPAN: Duration = Duration::from_millis(200);
+/// Switches drop what is said by somebody else's port.
+const SILENT: &str = "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; \
+                      policy drop; }'";
+
+fn neighbours() -> (Neighbours, UnboundedReceiver<ToHeart>) {
+    let media = vec![Medium::Bcast { device: "left".into(), port: 694 }];
+    let (to_heart, said) = unbounded_channel();
+    (Neighbours::new(&Configuration { media, ..configuration(vec![]) }, to_heart), said)
+}
+
+async fn pulse(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, addresses: &[&str]) -> Pulse {
+    let addresses = addresses.iter().map(|ip| ip.parse().unwrap()).collect();
+    neighbours.examine(NodeName::new("beta").unwrap(), addresses, SPAN);
+    match said.recv().await.unwrap() {
+        ToHeart::News(Input::Reply(Reply::Examined { pulse, .. })) => pulse,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// After many questions in a second there is no room for those of another examination.
+async fn examined(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, address: &str) -> Pulse {
+    loop {
+        match pulse(neighbours, said, &[address]).await {
+            Pulse::Unknown => {}
+            known => return known,
+        }
+    }
+}
+
+async fn outside(said: &mut UnboundedReceiver<ToHeart>) -> Vec<Outsider> {
+    match said.recv().await.unwrap() {
+        ToHeart::News(Input::Reply(Reply::Outside { interface, hosts })) if interface == "left" => hosts,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_machine_is_there_while_its_kernel_answers_for_one_of_its_own_addresses() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.2/24", "10.9.0.3/24", "fd09::2/64"]);
+        let (neighbours, mut said) = neighbours();
+        for addresses in [&["10.9.0.2"][..], &["fd09::2"], &["10.9.0.77", "fd09::2"]] {
+            assert_eq!(pulse(&neighbours, &mut said, addresses).await, Pulse::Beats, "{addresses:?}");
+        }
+        assert_eq!(pulse(&neighbours, &mut said, &["192.0.2.1"]).await, Pulse::Unknown, "no neighbour");
+        assert_eq!(pulse(&neighbours, &mut said, &[]).await, Pulse::Unknown);
+        ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
+        assert_eq!(examined(&neighbours, &mut said, "10.9.0.77").await, Pulse::None { witnessed: true });
+        far.run(SILENT);
+        assert_eq!(examined(&neighbours, &mut said, "10.9.0.2").await, Pulse::None { witnessed: false });
+    });
+}
+
+#[test]
+fn where_a_neighbour_does_not_answer_each_time_silence_proves_nothing() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.3/24"]);
+        far.run(
+            "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
+             add rule netdev port in arp daddr ip 10.9.0.3 limit rate over 1/minute burst 1 packets drop'",
+        );
+        let (neighbours, mut said) = neighbours();
+        ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
+        assert_eq!(pulse(&neighbours, &mut said, &["10.9.0.77"]).await, Pulse::None { witnessed: false });
+    });
+}
+
+#[test]
+fn who_answers_for_everybody_is_not_the_machine() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.3/24"]);
+        // All but the address that asks: from its own nobody takes a question.
+        far.run("for net in 2/31 4/30 8/29 16/28 32/27 64/26 128/25; do ip route add local 10.9.0.$net dev lo; done");
+        let (neighbours, mut said) = neighbours();
+        ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
+        assert_eq!(pulse(&neighbours, &mut said, &["10.9.0.2"]).await, Pulse::None { witnessed: true });
+    });
+}
+
+#[test]
+fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.1/16", "10.9.0.2/24", "10.9.0.3/24"]);
+        far.run("ip addr del 10.9.0.1/16 dev right");
+        ip("route add default via 10.9.0.3");
+        let (neighbours, mut said) = neighbours();
+        neighbours.look_on(vec!["left".into()], vec!["10.9.0.2".parse().unwrap()]);
+        let hosts = loop {
+            let hosts = outside(&mut said).await;
+            if !hosts.is_empty() {
+                break hosts;
+            }
+        };
+        let told: Vec<_> = hosts.iter().map(|host| (host.address.as_str(), host.router, host.answers)).collect();
+        assert_eq!(told, [("10.9.0.3", true, true)], "the router, and nobody of the cluster");
+        far.run(SILENT);
+        while outside(&mut said).await.iter().any(|host| host.answers) {}
+        assert_eq!(outside(&mut said).await.len(), 1, "it is still known");
+        // Somebody who speaks in a full room is asked as well.
+        neighbours.look_on(vec![], vec![]);
+        far.run("nft delete table netdev port");
+        neighbours.look_on(vec!["left".into()], vec![]);
+        while !outside(&mut said).await.iter().any(|host| host.answers) {}
+    });
+}

@@ -1,0 +1,284 @@
+//! Tests of `probe`, on cables of a private network.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+mod vigil;
+
+use super::*;
+use crate::hands::network::testing::{Far, node, spec};
+use crate::hands::network::wire::pace::{Need, PACE};
+use crate::hands::testing::{cable, in_private_network, ip};
+use std::time::Instant;
+use systole_sys::netlink::Interface;
+use systole_sys::probe::Prober;
+
+const SPAN: Duration = Duration::from_millis(300);
+
+/// On a busy machine the first answers may come too late.
+async fn answer(probes: &Probes, specs: &[AddressSpec]) -> Holder {
+    for _ in 0..50 {
+        if let Probed::Held(living) = probes.probe(specs, SPAN).await {
+            return living;
+        }
+    }
+    panic!("no answer for any of {specs:?}")
+}
+
+#[test]
+fn silence_and_an_answer_are_told_apart_for_both_families() {
+    in_private_network(|| async {
+        cable();
+        let other = Far::with(&[]);
+        let probes = Probes::default();
+        let specs = [spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
+        assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
+        other.run("ip addr add fd09::50/64 dev right nodad");
+        let Holder { ip: six, .. } = answer(&probes, &specs).await;
+        assert_eq!(six.to_string(), "fd09::50");
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        let Holder { ip: four, mac } = answer(&probes, &specs[..1]).await;
+        assert_eq!(four.to_string(), "10.9.0.50");
+        let Wire::Answered { address, by, serves } = Probed::Held(Holder { ip: four, mac }).for_core(Some(true)) else {
+            panic!("told")
+        };
+        assert_eq!((address.as_str(), by.len(), serves), ("10.9.0.50", 17, Some(true)));
+    });
+}
+
+/// As bridges that answer for their neighbours do, and port security.
+pub const DROP_UNNAMED: &str = "nft 'add table netdev port; \
+    add chain netdev port in { type filter hook ingress device right priority 0; }; \
+    add rule netdev port in arp saddr ip 0.0.0.0 drop'";
+const DROP_QUESTIONS: &str = "nft add rule netdev port in arp operation request drop";
+
+#[test]
+fn networks_that_drop_questions_hide_nobody() {
+    in_private_network(|| async {
+        cable();
+        let other = Far::with(&[]);
+        let (probes, specs) = (Probes::default(), [spec("10.9.0.50/24/left")]);
+        other.run("ip addr add 10.9.0.2/24 dev right");
+        other.run(DROP_UNNAMED);
+        assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        assert!(matches!(probes.probe(&specs, SPAN).await, Probed::Held(_)), "asked from 10.9.0.1");
+        other.run(DROP_QUESTIONS);
+        // Nobody is known here yet, so silence is all there is.
+        ip("neigh flush dev left");
+        assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
+        let mac = other.run("ip -o link show right | sed 's/.*ether \\([^ ]*\\).*/\\1/'");
+        ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
+        // It is asked for when it has answered a ping, and there is room in that second.
+        for _ in 0..50 {
+            match probes.probe(&specs, SPAN).await {
+                Probed::Silent => {}
+                round => {
+                    return assert!(
+                        matches!(&round, Probed::Useless(why) if why.contains("10.9.0.2 answers pings")),
+                        "{round:?}"
+                    );
+                }
+            }
+        }
+        panic!("never asked for the neighbour");
+    });
+}
+
+/// ARP frames that came to the right end of the cable.
+const COUNT: &str = "nft 'add table netdev seen; \
+    add chain netdev seen in { type filter hook ingress device right priority -1; }; add rule netdev seen in meta protocol arp counter'";
+
+fn counted() -> u64 {
+    let out = std::process::Command::new("nft").args(["list", "table", "netdev", "seen"]).output().unwrap();
+    let text = String::from_utf8(out.stdout).unwrap();
+    text.split_once("packets ").and_then(|(_, rest)| rest.split(' ').next()).unwrap().parse().unwrap()
+}
+
+#[test]
+fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
+    for count in [2, 5, 7] {
+        in_private_network(move || async move {
+            // Both ends are here, so what leaves one is heard at the other.
+            cable();
+            let (network, _) = node(None);
+            let specs: Vec<_> = (50..50 + count).map(|n| [spec(&format!("10.9.0.{n}/24/left"))]).collect();
+            assert!(std::process::Command::new("sh").args(["-c", COUNT]).status().unwrap().success());
+            let (span, began) = (Duration::from_millis(600), Instant::now());
+            let mut rounds = tokio::task::JoinSet::new();
+            for specs in specs.clone() {
+                let probes = network.probes.clone();
+                rounds.spawn(async move { probes.probe(&specs, span).await });
+            }
+            assert!(rounds.join_all().await.iter().all(|round| *round == Probed::Silent));
+            for specs in &specs {
+                network.take(specs).await.unwrap();
+            }
+            // On a slow machine this takes longer, and each second has its own frames.
+            let seconds = began.elapsed().as_secs() + 1;
+            let frames = counted();
+            assert!((2 * count..=14 * seconds).contains(&frames), "{count} groups: {frames} frames in {seconds} s");
+        });
+    }
+}
+
+#[test]
+fn the_one_question_of_a_busy_second_passes_every_network_and_says_who_takes_it() {
+    in_private_network(|| async {
+        cable();
+        let (probes, specs) = (Probes::default(), [spec("10.9.0.50/24/left")]);
+        let mut netlink = systole_sys::netlink::Netlink::open().unwrap();
+        let (left, right) = (netlink.interface("left").unwrap(), netlink.interface("right").unwrap());
+        let busy = || while PACE.with_borrow_mut(|pace| pace.may(left.index, 0, Need::Normal, Instant::now())) {};
+        let wire = Prober::on(&right, false).unwrap();
+        busy();
+        assert_eq!(probes.probe(&specs, SPAN * 2).await, Probed::Silent);
+        let heard = wire.heard().unwrap();
+        assert!(heard.iter().any(|heard| heard.asks && Some(heard.mac) == left.mac), "{heard:?}");
+        let other = Far::with(&[]);
+        other.run(DROP_UNNAMED);
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        busy();
+        assert!(matches!(probes.probe(&specs, SPAN * 2).await, Probed::Held(_)));
+    });
+}
+
+#[test]
+fn another_interface_of_this_machine_on_the_same_network_is_nobody_else() {
+    in_private_network(|| async {
+        // Both ends are here, and the kernel answers on either for what any of them has.
+        cable();
+        ip("addr add 10.9.0.50/24 dev left");
+        assert_eq!(Probes::default().probe(&[spec("10.9.0.50/24/left")], SPAN).await, Probed::Silent);
+    });
+}
+
+#[test]
+fn of_two_that_ask_at_once_one_waits_and_who_has_the_address_does_not() {
+    in_private_network(|| async {
+        cable();
+        let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
+        let other = Prober::on(&Interface { mac: Some([0, 0, 0, 0, 0, 1]), ..right }, false).unwrap();
+        let asking = tokio::spawn(async move {
+            loop {
+                other.ask("10.9.0.50".parse().unwrap(), None).unwrap();
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        });
+        let (probes, specs) = (Probes::default(), [spec("10.9.0.50/24/left")]);
+        assert!(matches!(probes.probe(&specs, SPAN).await, Probed::Held(_)));
+        ip("addr add 10.9.0.50/24 dev left");
+        assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
+        asking.abort();
+    });
+}
+
+/// What is asked of the service of the other machine: first that happens, then for that many rounds nothing, then this, and
+/// no answer came.
+async fn keeps_silent(other: &Far, first: &str, rounds: f64, then: &str) -> bool {
+    other.run(first);
+    tokio::time::sleep(SPAN.mul_f64(rounds)).await;
+    other.run(then);
+    false
+}
+
+#[test]
+fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
+    const LOSE: &str = "ip addr del 10.9.0.50/24 dev right";
+    const ADD: &str = "ip addr add 10.9.0.50/24 dev right";
+    in_private_network(|| async {
+        cable();
+        let other = Far::with(&[]);
+        let probes = Probes::default();
+        let specs = [spec("10.9.0.50/24/left")];
+        let lives = |wire: &Wire| matches!(wire, Wire::Answered { serves: Some(false), .. });
+        for (first, rounds, then, living) in [
+            ("true", 0.0, "true", true),
+            ("true", 1.5, "true", true),
+            (LOSE, 0.5, "true", false),
+            // One silent round may be a network that was slow.
+            (LOSE, 1.5, ADD, true),
+        ] {
+            other.run(&format!("{LOSE} 2>&-; {ADD}"));
+            let wire = probes.probe_with_service(&specs, SPAN, |_| keeps_silent(&other, first, rounds, then)).await;
+            assert!(lives(&wire) == living && (living || wire == Wire::Silent), "{first} {rounds} {then}: {wire:?}");
+        }
+        other.run(&format!("{LOSE} 2>&-; {ADD}"));
+        let wire = probes.probe_with_service(&specs, SPAN, |_| std::future::ready(true)).await;
+        assert!(matches!(wire, Wire::Answered { serves: Some(true), .. }), "{wire:?}");
+    });
+}
+
+/// Another machine at the other end of the cable.
+fn beyond() -> Interface {
+    let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
+    Interface { mac: Some([2, 0, 0, 0, 0, 9]), ..right }
+}
+
+#[test]
+fn who_answers_for_everybody_proves_nothing() {
+    in_private_network(|| async {
+        cable();
+        // It answers for whatever is asked, as some routers and clouds do.
+        let right = beyond();
+        let (ear, mouth) = (Prober::on(&right, false).unwrap(), systole_sys::announce::Announcer::on(&right).unwrap());
+        let proxy = tokio::spawn(async move {
+            loop {
+                for asked in ear.heard().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    mouth.announce(asked).unwrap();
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        });
+        let probes = Probes::default();
+        match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
+            Probed::Useless(why) => assert!(why.contains("proxy ARP"), "{why}"),
+            round => panic!("{round:?}"),
+        }
+        proxy.abort();
+    });
+}
+
+#[test]
+fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is_none() {
+    for (others_after_ms, proxy) in [(150, true), (10_000, false)] {
+        in_private_network(move || async move {
+            cable();
+            let right = beyond();
+            let ear = Prober::on(&right, false).unwrap();
+            let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
+            // Ours and one more at once, all others later.
+            let slow = tokio::spawn(async move {
+                let (start, ours) = (Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
+                let mut first = None;
+                loop {
+                    for asked in ear.heard().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                        let now = asked == ours || asked == *first.get_or_insert(asked);
+                        if now || start.elapsed() > Duration::from_millis(others_after_ms) {
+                            mouth.announce(asked).unwrap();
+                        }
+                    }
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            });
+            let probes = Probes::default();
+            match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
+                Probed::Useless(why) => assert!(proxy && why.contains("proxy ARP"), "{why}"),
+                Probed::Held(living) => assert!(!proxy && living.ip.to_string() == "10.9.0.50", "{living:?}"),
+                Probed::Silent => panic!("silent"),
+            }
+            slow.abort();
+        });
+    }
+}
+
+#[test]
+fn where_nobody_can_be_asked_it_says_why() {
+    in_private_network(|| async {
+        cable();
+        let probes = Probes::default();
+        for (word, says) in [("10.9.0.50/24/lo", "no Ethernet"), ("10.9.0.50/24/eth9", "there is no interface eth9")] {
+            match probes.probe(&[spec(word)], SPAN).await {
+                Probed::Useless(why) => assert!(why.contains(says), "{why}"),
+                round => panic!("{word}: {round:?}"),
+            }
+        }
+    });
+}

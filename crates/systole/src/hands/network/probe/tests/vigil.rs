@@ -1,0 +1,103 @@
+//! Two machines that are about to take the same groups in the same moment, behind a switch that drops questions without a sender.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+use super::{DROP_UNNAMED, Probed};
+use crate::hands::network::Network;
+use crate::hands::network::testing::{Far, node, spec};
+use crate::hands::testing::{cable, in_private_network, ip, until};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::os::fd::AsFd as _;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::Duration;
+use systole_config::address::AddressSpec;
+use systole_sys::netlink::Netlink;
+use systole_sys::probe::Prober;
+
+const SPAN: Duration = Duration::from_millis(900);
+
+/// One of the two.
+struct Machine {
+    network: Network,
+    groups: Vec<[AddressSpec; 1]>,
+}
+
+impl Machine {
+    fn new(groups: u8, interface: &str) -> Machine {
+        let groups = (50..50 + groups).map(|n| [spec(&format!("10.9.0.{n}/24/{interface}"))]).collect();
+        Machine { network: node(None).0, groups }
+    }
+
+    /// Asks for all at once, and keeps those that nobody else has or wants.
+    async fn asks(&mut self) {
+        let mut rounds = tokio::task::JoinSet::new();
+        for group in self.groups.clone() {
+            let probes = self.network.probes.clone();
+            rounds.spawn(async move { (probes.probe(&group, SPAN).await == Probed::Silent).then_some(group) });
+        }
+        self.groups = rounds.join_all().await.into_iter().flatten().collect();
+    }
+
+    /// As many as it takes then.
+    async fn takes(&self) -> usize {
+        let mut taken = 0;
+        for group in &self.groups {
+            if self.network.probes.overtaken(group).is_none() {
+                self.network.take(group).await.unwrap();
+                taken += 1;
+            }
+        }
+        taken
+    }
+}
+
+/// The second machine, which begins when it has heard `heard` questions for one address, and takes nothing before it is told to.
+fn second(groups: u8, heard: usize, network: &std::fs::File, asked: &Sender<()>, go: &Receiver<()>) -> usize {
+    move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+    let wire = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let (mut machine, mut questions) = (Machine::new(groups, "right"), 0);
+        let first = machine.groups[0][0].ip;
+        until("questions of the first one", || {
+            questions += wire.heard().unwrap().iter().filter(|heard| heard.wants == Some(first)).count();
+            questions >= heard
+        })
+        .await;
+        machine.asks().await;
+        asked.send(()).unwrap();
+        go.recv().unwrap();
+        machine.takes().await
+    })
+}
+
+/// How many groups each of the two took. `first`: the first one takes first.
+fn taken(groups: u8, heard: usize, first: bool) -> [usize; 2] {
+    let (tell, told) = channel();
+    in_private_network(move || async move {
+        cable();
+        // The lower one goes first.
+        ip("link set left address 02:00:00:00:00:01");
+        ip("link set right address 02:00:00:00:00:02");
+        let other = Far::with(&["10.9.0.2/24"]);
+        other.run(DROP_UNNAMED);
+        let network = std::fs::File::open(format!("/proc/{}/ns/net", other.0.id())).unwrap();
+        let ((tell_asked, asked), (go, begins)) = (channel(), channel());
+        let later = std::thread::spawn(move || second(groups, heard, &network, &tell_asked, &begins));
+        let mut machine = Machine::new(groups, "left");
+        machine.asks().await;
+        tokio::task::spawn_blocking(move || asked.recv().unwrap()).await.unwrap();
+        let before = if first { machine.takes().await } else { 0 };
+        go.send(()).unwrap();
+        let theirs = tokio::task::spawn_blocking(move || later.join().unwrap()).await.unwrap();
+        let ours = if first { before } else { machine.takes().await };
+        tell.send([ours, theirs]).unwrap();
+    });
+    told.recv().unwrap()
+}
+
+/// However few questions a busy second has room for, and also when one of them missed all of the other one's.
+#[test]
+fn of_two_that_take_many_groups_each_is_taken_once() {
+    for (groups, heard, first) in [(5, 1, true), (5, 2, false), (5, 2, true), (9, 1, false), (40, 1, true)] {
+        let [ours, theirs] = taken(groups, heard, first);
+        assert_eq!(ours + theirs, usize::from(groups), "{groups} {heard} {first}: {ours} and {theirs}");
+    }
+}

@@ -1,0 +1,164 @@
+//! Other machines that claim a held address. They are heard on the wire, asked for once a minute, and answered by an announcement.
+//! Not here: what is remembered and reported of them (rivals/claims.rs), the probe before a takeover (probe.rs).
+
+mod claims;
+mod reachability;
+
+use super::addresses::Addresses;
+use super::kernel;
+use super::snapshot::{Segment, Snapshot};
+use super::sockets::Arrivals;
+use super::wire::asker::{Asker, Sent};
+use super::wire::pace::Need;
+use crate::hands::task::{Locked, Task};
+use crate::hands::tick;
+use crate::hands::work::Report;
+use crate::protocol::Finding;
+use claims::Claims;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+const ABOUT: &str = "the ear for other machines";
+/// Interfaces may change while the same addresses are held, so they are looked up after this many seconds.
+const REFIT: u32 = 10;
+/// A rival that says nothing by itself is found by asking.
+const ASK_ALL: Duration = Duration::from_secs(60);
+/// A known rival is asked sooner whether it is still there.
+const ASK_CLAIMED: Duration = Duration::from_secs(10);
+
+pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
+    let claims = Locked::<Claims>::default();
+    let _pings = Task::spawn(reachability::watch(addresses.clone(), claims.clone(), ping_nodes));
+    let mut rivals = Rivals { services, ..Rivals::default() };
+    loop {
+        rivals.each_second(&addresses.lock(), &mut claims.lock());
+        let mut tick = std::pin::pin!(tick::next());
+        loop {
+            let arrived = std::future::poll_fn(|context| {
+                if rivals.ears.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            });
+            tokio::select! {
+                () = arrived => rivals.ears.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
+                () = &mut tick => break,
+            }
+            // A flood of claims must not keep the thread.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[derive(Default)]
+struct Rivals {
+    services: Arc<BTreeSet<IpAddr>>,
+    ears: Vec<Ear>,
+    /// The addresses to which the ears were fitted.
+    held: Vec<IpAddr>,
+    seconds: u32,
+    /// An ear could not be opened, and that was reported.
+    deaf: bool,
+    /// The last list of rivals was not empty.
+    any_reported: bool,
+}
+
+impl Rivals {
+    fn each_second(&mut self, addresses: &Addresses, claims: &mut Claims) {
+        let (reporter, now) = (&addresses.reporter, Instant::now());
+        self.seconds = self.seconds.wrapping_add(1);
+        if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
+            self.held = addresses.held.keys().copied().collect();
+            let fitted = self.fit_ears(addresses);
+            if let Err(why) = &fitted {
+                let text = format!("Other machines that claim an address of ours are not noticed: {why}");
+                reporter.send(Report::Found(Finding::new(ABOUT, text)));
+            } else if self.deaf {
+                reporter.send(Report::Mended(ABOUT.to_owned()));
+            }
+            self.deaf = fitted.is_err();
+        }
+        claims.retain(|ip| addresses.held.contains_key(ip));
+        self.ears.iter_mut().for_each(|ear| ear.ask(claims, now));
+        claims.settle(now, kernel::interface_name).into_iter().for_each(|event| reporter.send(Report::Told(event)));
+        let rivals = claims.rivals(now);
+        if std::mem::replace(&mut self.any_reported, !rivals.is_empty()) || self.any_reported {
+            reporter.send(Report::Rivals(rivals));
+        }
+    }
+
+    /// One ear for each segment of held addresses. An error on one leaves the others open.
+    fn fit_ears(&mut self, addresses: &Addresses) -> Result<(), String> {
+        let snapshot = if self.held.is_empty() { Snapshot::default() } else { kernel::snapshot()? };
+        let segments = snapshot.segments(&snapshot.find_all(addresses.specs()))?;
+        let is_service = |ip: &IpAddr| self.services.contains(ip) || addresses.held.contains_key(ip);
+        let (mut before, mut fitted) = (std::mem::take(&mut self.ears), Ok(()));
+        for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
+            let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
+            same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
+            match same.map_or_else(|| Asker::open(&snapshot, segment.clone(), is_service).and_then(Ear::new), Ok) {
+                Ok(ear) => self.ears.push(ear),
+                Err(error) => fitted = Err(format!("cannot listen on {}: {error}", segment.interface.name)),
+            }
+        }
+        fitted
+    }
+}
+
+/// Listens for claims on the held addresses of one segment.
+struct Ear {
+    arrivals: Arrivals,
+    asker: Asker,
+    /// Addresses that wait to be asked for.
+    due: VecDeque<IpAddr>,
+    asked_all: Option<Instant>,
+    asked_claimed: Option<Instant>,
+}
+
+impl Ear {
+    fn new(asker: Asker) -> std::io::Result<Ear> {
+        asker.hear_only(&[])?;
+        Ok(Ear { arrivals: asker.arrivals()?, asker, due: VecDeque::new(), asked_all: None, asked_claimed: None })
+    }
+
+    fn fits(&self, Segment { interface, ips, .. }: &Segment) -> bool {
+        let own = &self.asker.segment;
+        (own.interface.index, own.interface.mac, &own.ips) == (interface.index, interface.mac, ips)
+    }
+
+    fn listen(&mut self, addresses: &mut Addresses, claims: &mut Claims) {
+        let (index, now) = (self.asker.segment.interface.index, Instant::now());
+        for heard in self.asker.claims() {
+            let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.runs(heard.ip);
+            if self.asker.decoys.contains(&heard.ip) {
+                claims.suspects.record(heard.mac, heard.ip, now);
+            } else if is_ours && claims.record(heard.ip, heard.mac, index, now) {
+                addresses.defend(heard.ip);
+            }
+        }
+    }
+
+    /// Asks for what is due, as far as the pace allows.
+    fn ask(&mut self, claims: &Claims, now: Instant) {
+        let (ips, decoys) = (&self.asker.segment.ips, &self.asker.decoys);
+        let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);
+        if self.due.is_empty() && passed(self.asked_all, ASK_ALL) {
+            self.due = ips.iter().chain(decoys).copied().collect();
+            (self.asked_all, self.asked_claimed) = (Some(now), Some(now));
+        }
+        let claimed: Vec<IpAddr> = ips.iter().copied().filter(|ip| claims.is_claimed(*ip)).collect();
+        if !claimed.is_empty() && passed(self.asked_claimed, ASK_CLAIMED) {
+            self.due.retain(|ip| !claimed.contains(ip) && !decoys.contains(ip));
+            claimed.iter().chain(decoys).rev().for_each(|ip| self.due.push_front(*ip));
+            self.asked_claimed = Some(now);
+        }
+        while self.due.pop_front_if(|ip| self.asker.ask(*ip, Need::Normal) != Ok(Sent::Withheld)).is_some() {}
+    }
+}
+
+#[cfg(test)]
+mod tests;

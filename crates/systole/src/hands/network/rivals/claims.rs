@@ -1,0 +1,124 @@
+//! Which machine has claimed which held address, and since when: what is defended, what is reported, what is over. Pure.
+//! Not here: hearing it (rivals.rs, reachability.rs).
+
+use crate::hands::network::wire::decoys::Suspects;
+use crate::hands::network::wire::{Mac, spell};
+use crate::protocol::Rival;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::{Duration, Instant};
+use systole_core::Event;
+
+/// An address is defended at most once in this time (RFC 5227, DEFEND_INTERVAL).
+const DEFEND: Duration = Duration::from_secs(10);
+/// A claim is reported after this time, when it is known whether its sender is a proxy.
+const SETTLED: Duration = Duration::from_secs(1);
+/// A claim is over after this much silence. Its sender is asked several times meanwhile.
+const OVER: Duration = Duration::from_secs(70);
+/// A proxy is believed again after this long without an answer for a decoy.
+const PROXY_OVER: Duration = Duration::from_secs(600);
+/// The first claims tell the story.
+const CLAIMS_MAX: usize = 64;
+
+/// Something that was seen from `first` to `last`.
+#[derive(Debug)]
+struct Sighting<T> {
+    at: T,
+    first: Instant,
+    last: Instant,
+    reported: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Claims {
+    /// Of all segments, and kept when an ear is closed.
+    pub suspects: Suspects,
+    /// At the interface of that number.
+    claims: BTreeMap<(IpAddr, Mac), Sighting<u32>>,
+    /// Proxies that have claimed a held address. Other proxies disturb nobody.
+    proxies: BTreeSet<Mac>,
+    defended: BTreeMap<IpAddr, Instant>,
+    /// Held addresses that get no answer at a host.
+    unanswered: BTreeMap<IpAddr, Sighting<Ipv4Addr>>,
+}
+
+impl Claims {
+    /// A machine claims a held address. True if the address is to be defended.
+    pub fn record(&mut self, ip: IpAddr, mac: Mac, interface: u32, now: Instant) -> bool {
+        if !self.proxies.contains(&mac) && (self.claims.len() < CLAIMS_MAX || self.claims.contains_key(&(ip, mac))) {
+            let new = Sighting { at: interface, first: now, last: now, reported: false };
+            self.claims.entry((ip, mac)).or_insert(new).last = now;
+        }
+        let rested = self.defended.get(&ip).is_none_or(|at| now.duration_since(*at) >= DEFEND);
+        let defend = rested && !self.suspects.is_proxy(mac);
+        self.defended.extend(defend.then_some((ip, now)));
+        defend
+    }
+
+    /// A host answers this node, but not a held address. True the second time, when an announcement has not helped.
+    pub fn record_unanswered(&mut self, ip: IpAddr, host: Ipv4Addr, now: Instant) -> bool {
+        let before = self.unanswered.remove(&ip);
+        let first = before.as_ref().map_or(now, |before| before.first);
+        self.unanswered.insert(ip, Sighting { at: host, first, last: now, reported: before.is_some() });
+        before.is_some_and(|before| !before.reported)
+    }
+
+    /// A host answers a held address. True if the opposite was reported.
+    pub fn record_answered(&mut self, ip: IpAddr) -> bool {
+        self.unanswered.remove(&ip).is_some_and(|before| before.reported)
+    }
+
+    /// Forgets, without a report, what is not held any more.
+    pub fn retain(&mut self, is_held: impl Fn(&IpAddr) -> bool) {
+        self.claims.retain(|(ip, _), _| is_held(ip));
+        self.defended.retain(|ip, _| is_held(ip));
+        self.unanswered.retain(|ip, _| is_held(ip));
+    }
+
+    pub fn is_claimed(&self, ip: IpAddr) -> bool {
+        self.claims.keys().any(|(claimed, _)| *claimed == ip)
+    }
+
+    /// The events that are due. `name` gives the name of an interface.
+    pub fn settle(&mut self, now: Instant, name: impl Fn(u32) -> String) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.suspects.forget_after(PROXY_OVER, now);
+        self.proxies.retain(|mac| self.suspects.is_proxy(*mac));
+        self.claims.retain(|&(ip, mac), claim| {
+            if self.suspects.is_proxy(mac) {
+                let is_new = self.proxies.insert(mac);
+                events.extend(is_new.then(|| Event::AnswersForAll { interface: name(claim.at), by: spell(mac) }));
+                return false;
+            }
+            let over = now.duration_since(claim.last) >= OVER;
+            let stands = !over && now.duration_since(claim.first) >= SETTLED;
+            if std::mem::replace(&mut claim.reported, stands) != stands {
+                events.push(Event::AlsoAnswers { address: ip.to_string(), by: spell(mac), over });
+            }
+            !over
+        });
+        events
+    }
+
+    /// What was reported and is not over.
+    pub fn rivals(&self, now: Instant) -> Vec<Rival> {
+        let ms = |since| crate::time::ms(now.duration_since(since));
+        let rival = |address, by, (first, last), unanswered| Rival {
+            address,
+            by,
+            for_ms: ms(first),
+            last_ms: ms(last),
+            unanswered,
+        };
+        let claims = self.claims.iter().filter(|(_, seen)| seen.reported);
+        let claims = claims.map(|((ip, mac), seen)| rival(Some(*ip), spell(*mac), (seen.first, seen.last), false));
+        let proxies = self.proxies.iter().filter_map(|mac| Some((*mac, self.suspects.get(*mac)?)));
+        let proxies = proxies.map(|(mac, seen)| rival(None, spell(mac), (seen.first, seen.last), false));
+        let hosts = self.unanswered.iter().filter(|(_, seen)| seen.reported);
+        let hosts = hosts.map(|(ip, seen)| rival(Some(*ip), seen.at.to_string(), (seen.first, seen.last), true));
+        claims.chain(proxies).chain(hosts).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,62 @@
+//! Sockets of systole-sys in the runtime: waiting for them, and closing them without a wait.
+
+use crate::hands::agent::readiness;
+use std::io;
+use std::ops::Deref;
+use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tokio::io::unix::AsyncFd;
+
+/// Wakes when something new has arrived at a socket. The owner must then read all of it.
+#[derive(Debug)]
+pub struct Arrivals(AsyncFd<OwnedFd>);
+
+impl Arrivals {
+    pub fn at(socket: &impl AsFd) -> io::Result<Arrivals> {
+        readiness::register(socket.as_fd().try_clone_to_owned()?).map(Arrivals)
+    }
+
+    pub fn poll(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.0.poll_read_ready(context).map_ok(|mut ready| ready.clear_ready())
+    }
+
+    pub async fn next(&self) -> io::Result<()> {
+        std::future::poll_fn(|context| self.poll(context)).await
+    }
+}
+
+/// Closing a packet socket waits some milliseconds for the kernel, and a takeover may be next. So another thread closes it.
+/// Drop its [`Arrivals`] first.
+#[derive(Debug)]
+pub struct PacketSocket<T: Send + Sync + 'static> {
+    socket: Arc<T>,
+    /// Fields are dropped in their order, so this is the last owner.
+    _closer: Closer<Arc<T>>,
+}
+
+impl<T: Send + Sync> PacketSocket<T> {
+    pub fn new(socket: T) -> PacketSocket<T> {
+        let socket = Arc::new(socket);
+        PacketSocket { _closer: Closer(Some(Arc::clone(&socket))), socket }
+    }
+}
+
+impl<T: Send + Sync> Deref for PacketSocket<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.socket
+    }
+}
+
+#[derive(Debug)]
+struct Closer<T: Send + 'static>(Option<T>);
+
+impl<T: Send> Drop for Closer<T> {
+    fn drop(&mut self) {
+        if let (socket, Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) {
+            runtime.spawn_blocking(move || drop(socket));
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! What the tests of the network share: a node with its reports, and a machine at the other end of the cable.
+#![allow(clippy::unwrap_used)]
+
+use super::Network;
+use crate::hands::testing::ip;
+use crate::hands::work::Report;
+use std::process::{Child, Command, Stdio};
+use systole_config::address::AddressSpec;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+pub fn spec(word: &str) -> AddressSpec {
+    AddressSpec::parse(&[word.to_owned()]).unwrap()
+}
+
+/// Its service addresses are 10.9.0.50 to 10.9.0.99.
+pub fn node(lifetime_s: Option<u32>) -> (Network, UnboundedReceiver<Report>) {
+    let (sender, reports) = unbounded_channel();
+    (Network::new((50..100).map(|n| [10, 9, 0, n].into()).collect(), lifetime_s, sender), reports)
+}
+
+/// The lines of the log since the last call.
+pub fn logged(reports: &mut UnboundedReceiver<Report>) -> Vec<String> {
+    let text = |report| if let Report::Note { text, .. } = report { Some(text) } else { None };
+    std::iter::from_fn(|| reports.try_recv().ok()).filter_map(text).collect()
+}
+
+/// The end `right` of the cable, in a network that ends with the process in it.
+pub struct Far(pub Child);
+
+impl Far {
+    pub fn with(addresses: &[&str]) -> Far {
+        let mut unshare = Command::new("unshare");
+        unshare.args(["-n", "--", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut far = Far(unshare.spawn().unwrap());
+        // Once it has said something, it is in its network.
+        std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        ip(&format!("link set right netns {}", far.0.id()));
+        far.run("ip link set lo up; ip link set right up");
+        for address in addresses {
+            far.run(&format!("ip addr add {address} dev right {}", if address.contains(':') { "nodad" } else { "" }));
+        }
+        far
+    }
+
+    pub fn run(&self, line: &str) -> String {
+        let done =
+            Command::new("nsenter").args(["-n", "-t", &self.0.id().to_string(), "sh", "-c", line]).output().unwrap();
+        assert!(done.status.success(), "{line}: {done:?}");
+        String::from_utf8(done.stdout).unwrap()
+    }
+}
+
+impl Drop for Far {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

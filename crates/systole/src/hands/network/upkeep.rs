@@ -1,0 +1,117 @@
+//! Other programs change interfaces, addresses and routes too. Here is the one subscription to the kernel's events about interfaces
+//! and addresses, and what each event calls for.
+//! Not here: a lost carrier as a ground for a move. Heart sees that by itself.
+
+pub mod audit;
+pub mod placement;
+pub mod repair;
+pub mod routes;
+
+use super::addresses::Addresses;
+use super::kernel;
+use super::sockets::Arrivals;
+use super::wire::announcers::REPEATS;
+use crate::bridge::Level;
+use crate::hands::task::{Locked, Task};
+use crate::hands::work::Report;
+use crate::protocol::Finding;
+use placement::Placement;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_sys::netlink::{KernelEvent, Netlink, Watch};
+
+const ABOUT: &str = "the events of the kernel";
+const REOPEN: Duration = Duration::from_secs(1);
+
+pub async fn follow_events(addresses: Locked<Addresses>, mut placement: Placement) {
+    let reporter = addresses.lock().reporter.clone();
+    loop {
+        let Err(error) = follow(&addresses, &mut placement).await;
+        reporter.log(Level::Error, format!("cannot watch addresses: {error}; trying again"));
+        let text = format!("changes of interfaces are not noticed: {error}; trying again");
+        reporter.send(Report::Found(Finding::new(ABOUT, text)));
+        tokio::time::sleep(REOPEN).await;
+    }
+}
+
+async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std::io::Result<Infallible> {
+    let mut events = Watch::open()?;
+    let arrivals = Arrivals::at(&events)?;
+    addresses.lock().reporter.send(Report::Mended(ABOUT.to_owned()));
+    let (mut carriers, mut bursts) = (BTreeMap::new(), BTreeMap::new());
+    // Anything may have happened before the socket was open.
+    let mut batch = vec![KernelEvent::Overrun];
+    loop {
+        let (mut news, replace) = (News::default(), batch.iter().any(|event| placement.depends_on(event)));
+        batch.drain(..).for_each(|event| news.add(event, &mut addresses.lock(), &mut carriers));
+        if news.overrun || !news.removed.is_empty() || !news.regained.is_empty() {
+            repair::missing(addresses, &news.removed);
+        }
+        if news.duplicate {
+            repair::duplicates(&mut addresses.lock());
+        }
+        if news.secondary {
+            repair::order(&mut addresses.lock());
+        }
+        bursts.extend(news.regained.into_iter().map(|index| (index, Task::spawn(burst(addresses.clone(), index)))));
+        if replace {
+            placement.update();
+        }
+        arrivals.next().await?;
+        while let Some(event) = events.next()? {
+            batch.push(event);
+        }
+    }
+}
+
+/// What a batch of events says.
+#[derive(Default)]
+struct News {
+    overrun: bool,
+    /// A held address has failed duplicate detection.
+    duplicate: bool,
+    /// An address of the machine was added behind another one, which may be held.
+    secondary: bool,
+    /// Held addresses that this program did not remove itself.
+    removed: BTreeSet<IpAddr>,
+    /// Interfaces whose carrier is back. That restores neither their IPv6 addresses nor the neighbours' caches.
+    regained: BTreeSet<u32>,
+}
+
+impl News {
+    fn add(&mut self, event: KernelEvent, addresses: &mut Addresses, carriers: &mut BTreeMap<u32, bool>) {
+        let mut regained =
+            |index, carrier| (carriers.insert(index, carrier) == Some(false) && carrier).then_some(index);
+        match event {
+            KernelEvent::AddressGone(on) => {
+                let robbed = !addresses.writer.has_removed(on.ip) && addresses.held.contains_key(&on.ip);
+                self.removed.extend(robbed.then_some(on.ip));
+            }
+            KernelEvent::AddressAdded(on) if addresses.held.contains_key(&on.ip) => self.duplicate |= on.dad_failed,
+            KernelEvent::AddressAdded(on) => self.secondary |= on.secondary,
+            KernelEvent::LinkChanged { index, carrier, .. } => self.regained.extend(regained(index, carrier)),
+            KernelEvent::LinkGone { index, .. } => drop(carriers.remove(&index)),
+            KernelEvent::RouteChanged => {}
+            KernelEvent::Overrun => {
+                self.overrun = true;
+                addresses.writer.removals.clear();
+                let interfaces = kernel::netlink(Netlink::interfaces).unwrap_or_default();
+                self.regained.extend(interfaces.iter().filter_map(|i| regained(i.index, i.carrier)));
+            }
+        }
+    }
+}
+
+/// Announces what is held on an interface three times, because a switch may forward nothing in its first moments.
+async fn burst(addresses: Locked<Addresses>, index: u32) {
+    let [first, second, _] = REPEATS;
+    for pause in [Duration::ZERO, first, second] {
+        tokio::time::sleep(pause).await;
+        let mut addresses = addresses.lock();
+        let specs: Vec<_> = addresses.specs().cloned().collect();
+        let announced = addresses.announce_on(&specs, |on| on == index);
+        addresses.reporter.warn_of(announced);
+    }
+}

@@ -1,0 +1,80 @@
+//! Tells heart which interfaces each group needs, and on which interfaces the machine's own addresses have changed.
+//! Not here: how an address finds its interface (snapshot.rs).
+
+use crate::bridge::Level;
+use crate::hands::network::kernel;
+use crate::hands::network::reporter::Reporter;
+use crate::hands::network::snapshot::Snapshot;
+use crate::hands::work::Report;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use systole_config::address::AddressSpec;
+use systole_core::GroupId;
+use systole_sys::netlink::KernelEvent;
+
+pub type Groups = Vec<(GroupId, Vec<AddressSpec>)>;
+
+#[derive(Debug)]
+pub struct Placement {
+    groups: Groups,
+    services: Arc<BTreeSet<IpAddr>>,
+    reported: BTreeMap<GroupId, Report>,
+    /// The machine's own addresses with their prefixes, by the name of the interface.
+    own: BTreeMap<String, BTreeSet<(IpAddr, u8)>>,
+    reporter: Reporter,
+}
+
+impl Placement {
+    /// Reports at once, so that heart knows before it hears that hands is ready.
+    pub fn new(groups: Groups, services: Arc<BTreeSet<IpAddr>>, reporter: Reporter) -> Placement {
+        let mut placement = Placement { groups, services, reported: BTreeMap::new(), own: BTreeMap::new(), reporter };
+        placement.update();
+        placement
+    }
+
+    /// Service addresses come and go without changing a place.
+    pub fn depends_on(&self, event: &KernelEvent) -> bool {
+        !matches!(event, KernelEvent::AddressAdded(on) | KernelEvent::AddressGone(on) if self.services.contains(&on.ip))
+    }
+
+    pub fn update(&mut self) {
+        let Ok(snapshot) = kernel::snapshot() else { return };
+        for (group, specs) in &self.groups {
+            let report = place(*group, specs, &snapshot);
+            if self.reported.insert(*group, report.clone()).as_ref() != Some(&report) {
+                if let Report::Placed { lacks: Some(why), .. } = &report {
+                    self.reporter.log(Level::Warn, format!("{why}; until there is one its group is not taken here"));
+                }
+                self.reporter.send(report);
+            }
+        }
+        let before = std::mem::take(&mut self.own);
+        for interface in snapshot.interfaces {
+            let all = snapshot.addresses.iter().filter(|on| on.index == interface.index);
+            let own = all.filter(|on| !self.services.contains(&on.ip)).map(|on| (on.ip, on.prefix)).collect();
+            if before.get(&interface.name) != Some(&own) {
+                self.reporter.send(Report::Readdressed(interface.name.clone()));
+            }
+            self.own.insert(interface.name, own);
+        }
+    }
+}
+
+/// An address needs the interface on which it stands. If it is not present, it needs the one to which it would go.
+fn place(group: GroupId, specs: &[AddressSpec], snapshot: &Snapshot) -> Report {
+    let (mut interfaces, mut lacks) = (Vec::new(), None);
+    for spec in specs {
+        match snapshot.find(spec).next().map_or_else(|| snapshot.place(spec), |on| Ok(on.address())) {
+            Ok(place) => {
+                let name = snapshot.interface(place.index).map(|interface| &interface.name);
+                interfaces.extend(name.filter(|name| !interfaces.contains(*name)).cloned());
+            }
+            Err(why) => lacks = lacks.or(Some(why)),
+        }
+    }
+    Report::Placed { group, interfaces, lacks }
+}
+
+#[cfg(test)]
+mod tests;

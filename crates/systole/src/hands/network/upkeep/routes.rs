@@ -1,0 +1,164 @@
+//! Routes that this node has lost, as by `ip route flush`. Then no client gets an answer, although address and service are fine.
+//! The route to the neighbours of a held address is put back. The default route is not ours, so its loss is only reported.
+//! Not here: whether a route works (heart's ping nodes, rivals/reachability.rs).
+
+use crate::bridge::Level;
+use crate::hands::network::addresses::Addresses;
+use crate::hands::network::kernel::{self, netlink, spell_route};
+use crate::hands::network::ledger::Fight;
+use crate::hands::network::reporter::Reporter;
+use crate::hands::network::snapshot::{Subnet, v4};
+use crate::hands::network::sockets::Arrivals;
+use crate::hands::task::Locked;
+use crate::hands::tick;
+use crate::hands::work::Report;
+use crate::protocol::LostRoute;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::{Duration, Instant};
+use systole_sys::netlink::{Added, Watch, Way};
+
+/// A program that changes a route may remove it first. And a flood of events costs one check in this time.
+const SETTLE: Duration = Duration::from_millis(100);
+/// Nobody has this address (RFC 5737), so its route is the default route. Nothing is sent there.
+const FAR: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+
+/// The routes that were seen, and which of them are lost.
+#[derive(Debug, Default)]
+struct Routes {
+    /// With its spelling, since its interface may be gone when that is needed.
+    default: Option<(Way, String)>,
+    lost_default: Option<LostRoute>,
+    subnets: BTreeMap<Subnet, Option<LostRoute>>,
+}
+
+/// Checks after each event and each second: an interface that goes down takes its routes along without an event. Routes have a
+/// subscription of their own, so that a router's full table cannot overrun the events of addresses.
+pub async fn watch(addresses: Locked<Addresses>) {
+    let reporter = addresses.lock().reporter.clone();
+    let events = Watch::routes().and_then(|events| Ok((Arrivals::at(&events)?, events)));
+    let mut events = events.map_err(|error| reporter.log(Level::Warn, format!("no events of routes: {error}"))).ok();
+    let (mut routes, mut reported) = (Routes::default(), Vec::new());
+    loop {
+        let lost = routes.check(&mut addresses.lock());
+        if lost != reported {
+            reporter.send(Report::Routes(lost.clone()));
+            reported = lost;
+        }
+        let changed = async {
+            let (arrivals, events) = events.as_mut()?;
+            arrivals.next().await.ok()?;
+            tokio::time::sleep(SETTLE).await;
+            while let Ok(Some(_)) = events.next() {}
+            Some(())
+        };
+        tokio::select! {
+            Some(()) = changed => {}
+            () = tick::next() => {}
+        }
+    }
+}
+
+impl Routes {
+    /// Gives all routes that are lost.
+    fn check(&mut self, addresses: &mut Addresses) -> Vec<LostRoute> {
+        self.check_default(&addresses.reporter);
+        let held = held_subnets(addresses);
+        let released = self.subnets.extract_if(.., |subnet, _| !held.contains_key(subnet));
+        released.for_each(|(subnet, _)| addresses.ledger.forget(Fight::Route(subnet)));
+        for (subnet, ips) in held {
+            let Some(ip) = ips.first().copied() else { continue };
+            match way_to_neighbours(subnet, ip) {
+                Ok(Some(Way::Here)) | Err(_) => {}
+                Ok(Some(Way::Neighbour { .. })) => {
+                    if let Some(Some(LostRoute { route, .. })) = self.subnets.insert(subnet, None) {
+                        let text = format!("there is a route to the neighbours of {ip} again: {route}");
+                        addresses.reporter.log(Level::Info, text);
+                    }
+                }
+                Ok(_) => self.put_back(addresses, subnet, ip, &ips),
+            }
+        }
+        self.lost_default.iter().chain(self.subnets.values().flatten()).cloned().collect()
+    }
+
+    fn check_default(&mut self, reporter: &Reporter) {
+        match (netlink(|netlink| netlink.way(None, FAR)), &self.default, &self.lost_default) {
+            (Ok(Some(way)), Some((known, _)), None) if way == *known => {}
+            (Ok(Some(way)), ..) => {
+                let (_, route) = self.default.insert((way, spell_route("default", way)));
+                if self.lost_default.take().is_some() {
+                    reporter.log(Level::Info, format!("there is a default route again: {route}"));
+                }
+            }
+            (Ok(None), Some((_, route)), None) => {
+                let lost = self.lost_default.insert(LostRoute { route: route.clone(), address: None, why: None });
+                reporter.log(Level::Warn, lost.to_string());
+            }
+            _ => {}
+        }
+    }
+
+    /// Puts the route to a subnet back, or says once why that fails. `ip` is the first of the held `ips` there.
+    fn put_back(&mut self, addresses: &mut Addresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr]) {
+        let (Subnet { index, first, prefix }, fight) = (subnet, Fight::Route(subnet));
+        if addresses.ledger.count(fight, Instant::now()) >= fight.limit().0 {
+            return;
+        }
+        // A route that was never seen may be missing on purpose: by `noprefixroute`, or by a rule.
+        let seen = self.subnets.contains_key(&subnet);
+        let Some((source, _)) = primary(subnet, ip).filter(|(_, routeless)| seen || !routeless) else { return };
+        let why = match netlink(|netlink| netlink.add_neighbours_route(index, source, prefix)) {
+            Ok(Added::New) => None,
+            _ if !seen => return,
+            Ok(Added::Already) => Some("it is there, but a rule or another route goes before it".to_owned()),
+            Err(why) => Some(why),
+        };
+        addresses.ledger.record(fight, Instant::now());
+        let route = spell_route(&format!("{first}/{prefix}"), Way::Neighbour { index });
+        if why.is_none() {
+            ips.iter().for_each(|ip| addresses.ledger.repaired((*ip).into()));
+            let text = format!("the route to the neighbours of {ip} ({route}) was removed by somebody else");
+            addresses.reporter.log(Level::Warn, format!("{text}; it is put back"));
+        }
+        let lost = why.is_some().then_some(LostRoute { route, address: Some(ip.into()), why });
+        if let (Some(None), Some(lost)) = (self.subnets.insert(subnet, lost.clone()), lost) {
+            addresses.reporter.log(Level::Error, lost.to_string());
+        }
+    }
+}
+
+/// The held IPv4 addresses that have a lease, by their subnets.
+fn held_subnets(addresses: &mut Addresses) -> BTreeMap<Subnet, Vec<Ipv4Addr>> {
+    let leased: Vec<IpAddr> = addresses.held.keys().copied().filter(|ip| addresses.leases.may_add(*ip)).collect();
+    let mut subnets = BTreeMap::<Subnet, Vec<Ipv4Addr>>::new();
+    for place in addresses.places(&leased).unwrap_or_default() {
+        // Smaller networks have no neighbours, or one that may be anything.
+        if let (IpAddr::V4(ip), prefix @ 1..=30) = (place.ip, place.prefix) {
+            let first = Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - prefix)));
+            subnets.entry(Subnet { index: place.index, first, prefix }).or_default().push(ip);
+        }
+    }
+    subnets
+}
+
+/// How an answer from `ip` would reach a neighbour. Tries a few, because some may be this machine itself.
+fn way_to_neighbours(Subnet { first, prefix, .. }: Subnet, ip: Ipv4Addr) -> Result<Option<Way>, String> {
+    let hosts = first.to_bits() + 1..first.to_bits() | (u32::MAX >> prefix);
+    let near = (1..=8).map(|n| ip.to_bits() ^ n).filter(|to| hosts.contains(to));
+    let mut ways = near.map(|to| netlink(|netlink| netlink.way(Some(ip), Ipv4Addr::from_bits(to))));
+    ways.find(|way| *way != Ok(Some(Way::Here))).unwrap_or(Ok(Some(Way::Here)))
+}
+
+/// The primary address of a subnet, and whether it has `noprefixroute`. `None` if the interface is down, since its routes come back
+/// with it. `None` also if `ip` is gone or in a VRF, whose tables are not ours to fill.
+fn primary(subnet: Subnet, ip: Ipv4Addr) -> Option<(Ipv4Addr, bool)> {
+    netlink(|netlink| netlink.way(None, ip)).ok()?.filter(|way| *way == Way::Here)?;
+    let snapshot = kernel::snapshot().ok()?;
+    snapshot.interface(subnet.index).filter(|interface| interface.up)?;
+    let primary = snapshot.within(subnet).find(|on| !on.secondary)?;
+    Some((v4(primary.ip)?, primary.routeless))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! Decoys are addresses that nobody should have. A machine that answers for them answers for everybody (proxy ARP), so its
+//! answers prove nothing. Pure. Not here: asking for them (asker.rs).
+
+use super::Mac;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::time::{Duration, Instant};
+
+const DECOYS: usize = 3;
+/// A proxy answers for this many decoys. A single one may belong to a host that we do not know.
+pub const PROXY_AT: usize = 2;
+/// In a smaller network no address can be taken as unused.
+const HOST_BITS_MIN: u8 = 4;
+/// A network may be full of known addresses, so the search has an end.
+const DRAWS: usize = 64;
+/// Any sender can invent hardware addresses.
+const SUSPECTS_MAX: usize = 64;
+
+/// Draws decoys from the network of `ip`.
+pub fn draw(ip: IpAddr, prefix: u8, is_used: impl Fn(&IpAddr) -> bool, random: impl FnMut() -> u64) -> Vec<IpAddr> {
+    if prefix > if ip.is_ipv4() { 32 } else { 128 } - HOST_BITS_MIN {
+        return Vec::new();
+    }
+    let drawn = std::iter::repeat_with(random).take(DRAWS).filter_map(|number| match ip {
+        IpAddr::V4(ip) => {
+            let hosts = u32::MAX >> prefix;
+            // Neither the network's address nor its broadcast address.
+            let host = Some(number as u32 & hosts).filter(|host| (1..hosts).contains(host))?;
+            Some(Ipv4Addr::from_bits(ip.to_bits() & !hosts | host).into())
+        }
+        IpAddr::V6(ip) => {
+            let hosts = (u128::MAX >> prefix) & u128::from(u64::MAX);
+            Some(Ipv6Addr::from_bits(ip.to_bits() & !hosts | u128::from(number) & hosts).into())
+        }
+    });
+    let mut seen = BTreeSet::new();
+    drawn.filter(|ip| !is_used(ip) && seen.insert(*ip)).take(DECOYS).collect()
+}
+
+/// The machines that have answered for decoys.
+#[derive(Debug, Default)]
+pub struct Suspects(BTreeMap<Mac, Suspect>);
+
+#[derive(Debug)]
+pub struct Suspect {
+    pub decoys: BTreeSet<IpAddr>,
+    pub first: Instant,
+    pub last: Instant,
+}
+
+impl Suspects {
+    pub fn record(&mut self, mac: Mac, decoy: IpAddr, now: Instant) {
+        if self.0.len() < SUSPECTS_MAX || self.0.contains_key(&mac) {
+            let suspect = self.0.entry(mac).or_insert(Suspect { decoys: BTreeSet::new(), first: now, last: now });
+            suspect.decoys.extend((suspect.decoys.len() < DECOYS).then_some(decoy));
+            suspect.last = now;
+        }
+    }
+
+    pub fn get(&self, mac: Mac) -> Option<&Suspect> {
+        self.0.get(&mac)
+    }
+
+    pub fn is_proxy(&self, mac: Mac) -> bool {
+        self.get(mac).is_some_and(|suspect| suspect.decoys.len() >= PROXY_AT)
+    }
+
+    pub fn forget_after(&mut self, silence: Duration, now: Instant) {
+        self.0.retain(|_, suspect| now.duration_since(suspect.last) < silence);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn decoys_lie_in_the_network_and_are_unused() {
+        let ip = |text: &str| text.parse::<IpAddr>().unwrap();
+        let mut numbers = 255..;
+        let drawn = draw(ip("192.0.2.36"), 24, |used| *used == ip("192.0.2.2"), || numbers.next().unwrap());
+        assert_eq!(drawn, ["192.0.2.1", "192.0.2.3", "192.0.2.4"].map(ip));
+        assert_eq!([28, 29].map(|prefix| draw(ip("192.0.2.36"), prefix, |_| false, || 1).len()), [1, 0]);
+        assert_eq!(draw(ip("fd09::1"), 64, |_| false, || u64::MAX), [ip("fd09::ffff:ffff:ffff:ffff")]);
+    }
+
+    #[test]
+    fn suspects_are_bounded() {
+        let mut suspects = Suspects::default();
+        (0..=255).for_each(|n| suspects.record([n; 6], [192, 0, 2, 1].into(), Instant::now()));
+        assert_eq!(suspects.0.len(), SUSPECTS_MAX);
+    }
+}

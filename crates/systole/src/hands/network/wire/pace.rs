@@ -1,0 +1,163 @@
+//! How many ARP frames leave an interface in a second. Switches that inspect ARP shut a port at fifteen, and a node that has just
+//! taken an address would be cut off by its own questions and announcements. Not here: what is asked and announced.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+use systole_sys::announce::Form;
+
+/// One below what shuts a port.
+const LIMIT: usize = 14;
+/// How long a probe waits for others to begin.
+const GATHER: Duration = Duration::from_millis(3);
+const SECOND: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// All tasks of hands run on one thread.
+    pub static PACE: RefCell<Pace> = RefCell::default();
+}
+
+/// What a question may cost the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Need {
+    /// Helpful.
+    Low,
+    Normal,
+    /// Without it the answer would be wrong.
+    Must,
+}
+
+/// Frames that helpful questions leave to better ones.
+const BETTER: usize = 4;
+
+/// The newest frames of each interface, by its number.
+#[derive(Debug, Default)]
+pub struct Pace(BTreeMap<u32, Port>);
+
+#[derive(Debug, Default)]
+struct Port {
+    sent: VecDeque<Instant>,
+    /// What the last question left for announcements that are still to come.
+    spared: usize,
+    needed: usize,
+}
+
+/// The frames that a probe cannot do without: one question, and then the announcement of each of its addresses.
+#[derive(Debug)]
+pub struct Needed {
+    index: u32,
+    frames: usize,
+}
+
+impl Needed {
+    pub fn on(index: u32, addresses: usize) -> Needed {
+        let frames = addresses + 1;
+        PACE.with_borrow_mut(|pace| pace.0.entry(index).or_default().needed += frames);
+        Needed { index, frames }
+    }
+
+    /// Groups that are asked for in the same moment are in the count before the first question leaves.
+    pub async fn gather(of: &[Needed]) {
+        let count = || of.iter().map(|needed| Needed::all_on(needed.index)).sum::<usize>();
+        let mut before = 0;
+        while count() != before && before < LIMIT {
+            before = count();
+            tokio::time::sleep(GATHER).await;
+        }
+    }
+
+    /// Of all probes that are under way on that interface.
+    pub fn all_on(index: u32) -> usize {
+        PACE.with_borrow(|pace| pace.0.get(&index).map_or(0, |port| port.needed))
+    }
+}
+
+impl Drop for Needed {
+    fn drop(&mut self) {
+        PACE.with_borrow_mut(|pace| pace.0.entry(self.index).or_default().needed -= self.frames);
+    }
+}
+
+impl Pace {
+    fn lately(&mut self, index: u32, now: Instant) -> usize {
+        let Port { sent, .. } = self.0.entry(index).or_default();
+        sent.retain(|at| now.duration_since(*at) < SECOND);
+        sent.len()
+    }
+
+    fn note(&mut self, index: u32, frames: usize, now: Instant) {
+        let Port { sent, .. } = self.0.entry(index).or_default();
+        sent.extend(std::iter::repeat_n(now, frames.min(LIMIT)));
+        sent.drain(..sent.len().saturating_sub(LIMIT));
+    }
+
+    /// May a question leave now, with room left for `spared` frames? Then it counts.
+    pub fn may(&mut self, index: u32, spared: usize, need: Need, now: Instant) -> bool {
+        let used = self.lately(index, now) + spared;
+        let may = match need {
+            Need::Low => used + BETTER < LIMIT,
+            Need::Normal => used < LIMIT,
+            Need::Must => true,
+        };
+        if may {
+            self.note(index, 1, now);
+            self.0.entry(index).or_default().spared = spared;
+        }
+        may
+    }
+
+    /// The frames that announce these addresses. Each gets one whatever the limit, or nobody would reach it. Its second form
+    /// follows if there is room, and otherwise leads the next announcement. With more addresses than the limit, all frames leave.
+    pub fn announcements(&mut self, index: u32, ips: &[(IpAddr, u32)], now: Instant) -> Vec<(IpAddr, Form)> {
+        let form = |turn: u32| if turn.is_multiple_of(2) { Form::Request } else { Form::Reply };
+        let arp = ips.iter().filter(|(ip, _)| ip.is_ipv4());
+        let count = arp.clone().count();
+        let lately = self.lately(index, now);
+        let Port { spared, .. } = self.0.entry(index).or_default();
+        // Two frames were left for each address, and the others need their first one more than these need their second.
+        *spared = if lately == 0 { 0 } else { spared.saturating_sub(2 * count) };
+        let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *spared / 2) };
+        let first = ips.iter().map(|(ip, turn)| (*ip, form(*turn)));
+        let all: Vec<_> = first.chain(arp.map(|(ip, turn)| (*ip, form(turn + 1))).take(room)).collect();
+        self.note(index, count + count.min(room), now);
+        all
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn addresses(count: u8) -> Vec<(IpAddr, u32)> {
+        (1..=count).map(|n| (IpAddr::from([10, 9, 0, n]), 0)).collect()
+    }
+
+    #[test]
+    fn questions_leave_room_for_announcements() {
+        let (mut pace, now) = (Pace::default(), Instant::now());
+        let mut asked = |need| std::iter::from_fn(|| pace.may(3, 4, need, now).then_some(())).count();
+        assert_eq!([Need::Low, Need::Normal, Need::Normal].map(&mut asked), [LIMIT - 4 - BETTER, BETTER, 0]);
+        assert!(pace.may(4, 4, Need::Low, now), "another port");
+        assert_eq!(pace.announcements(3, &addresses(2), now).len(), 4);
+        assert!(!pace.may(3, 0, Need::Normal, now) && pace.may(3, 0, Need::Must, now));
+        assert!(pace.may(3, 0, Need::Normal, now + SECOND));
+    }
+
+    #[test]
+    fn each_address_is_announced_at_once_and_in_its_other_form_when_there_is_room() {
+        let now = Instant::now();
+        for (count, frames) in [(1, 2), (7, 14), (9, 14), (14, 14), (15, 30)] {
+            let all = Pace::default().announcements(3, &addresses(count), now);
+            assert_eq!(all.len(), frames, "{count} addresses");
+            assert!(all[..usize::from(count)].iter().all(|(_, form)| *form == Form::Request));
+            assert!(all[usize::from(count)..].iter().all(|(_, form)| *form == Form::Reply));
+        }
+        let mut pace = Pace::default();
+        pace.note(3, LIMIT, now);
+        assert_eq!(pace.announcements(3, &[([10, 9, 0, 1].into(), 1)], now), [([10, 9, 0, 1].into(), Form::Reply)]);
+        let six: IpAddr = "fd09::1".parse().unwrap();
+        assert_eq!(pace.announcements(3, &[(six, 0)], now), [(six, Form::Request)], "no ARP");
+    }
+}

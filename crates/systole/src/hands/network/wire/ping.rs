@@ -1,0 +1,29 @@
+//! Does a host answer an ICMP echo request from one of our addresses?
+//! Not here: the ping nodes as witnesses of this node's network (heart).
+
+use crate::hands::network::sockets::Arrivals;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use systole_sys::icmp::Echo;
+
+const TRIES: u16 = 3;
+const TIMEOUT: Duration = Duration::from_millis(300);
+
+pub async fn answers(host: Ipv4Addr, from: Ipv4Addr) -> std::io::Result<bool> {
+    let mut echo = Echo::open_at((std::process::id() & 0xffff) as u16, from)?;
+    let arrivals = Arrivals::at(&echo)?;
+    for sequence in 0..TRIES {
+        // A missing route counts as a missing answer.
+        let _ = echo.send(host, sequence, b"systole");
+        let end = tokio::time::Instant::now() + TIMEOUT;
+        while let Ok(arrived) = tokio::time::timeout_at(end, arrivals.next()).await {
+            arrived?;
+            while let Some(reply) = echo.receive()? {
+                if reply.from == host {
+                    return Ok(true);
+                }
+            }
+        }
+    }
+    Ok(false)
+}

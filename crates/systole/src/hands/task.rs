@@ -1,0 +1,41 @@
+//! A task that ends with its owner, and a value that tasks share.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::task::JoinHandle;
+
+/// Runs until it is done or dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Task(JoinHandle<()>);
+
+impl Task {
+    pub fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Task {
+        Task(tokio::spawn(work))
+    }
+}
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// Clones share one value. A task that panics does not lock the others out.
+#[derive(Debug, Default)]
+pub struct Locked<T>(Arc<Mutex<T>>);
+
+impl<T> Locked<T> {
+    pub fn new(value: T) -> Locked<T> {
+        Locked(Arc::new(Mutex::new(value)))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<T> Clone for Locked<T> {
+    fn clone(&self) -> Locked<T> {
+        Locked(Arc::clone(&self.0))
+    }
+}
