@@ -1,8 +1,6 @@
 //! The node's log: each line goes to every target that ha.cf and `--log` name, each with its own thread and
 //! bounded queue, so that a full disk, a stopped terminal or a dead syslog delays neither hands nor its neighbours.
-//! Not here: what the lines say (sentences), how each target spells them.
-
-pub mod sentences;
+//! Not here: what the lines say (news), how each target spells them.
 
 mod files;
 mod journal;
@@ -14,6 +12,7 @@ mod terminal;
 #[cfg(test)]
 mod tests;
 
+use super::news::Words;
 use crate::bridge::{Begin, Level};
 use crate::text::clean;
 use limit::Limit;
@@ -36,7 +35,7 @@ pub struct Log {
     outlets: Vec<Outlet>,
     ended: Receiver<()>,
     limit: Limit,
-    view: sentences::View,
+    words: Words,
     node: String,
     pid: u32,
 }
@@ -65,7 +64,7 @@ impl Log {
             outlets: outlets.collect(),
             ended,
             limit: Limit::default(),
-            view: sentences::View::new(begin),
+            words: Words::new(&begin.configuration),
             node: begin.configuration.core.me.as_str().to_owned(),
             pid: begin.heart_pid,
         }
@@ -79,7 +78,7 @@ impl Log {
     /// Logs what the core told, as its sentences.
     pub fn tell(&mut self, at_ms: u64, event: &Event) {
         let mut event_once = Some(event);
-        for (level, text) in sentences::of(event, &self.view) {
+        for (level, text) in self.words.log(event, self.pid) {
             self.put(at_ms, level, &text, event_once.take());
         }
     }

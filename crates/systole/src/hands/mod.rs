@@ -214,7 +214,8 @@ async fn look_and_work<W: Work>(inbox: &mut Inbox, work: &mut W) -> Next {
 /// Heart is gone and refreshes nothing any more: nothing of ours may go on running.
 async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
     let died = tokio::time::Instant::now();
-    inbox.log.say(Level::Crit, log::sentences::HEART_DIED);
+    // Heartbeat's line, which people search for.
+    inbox.log.say(Level::Crit, "Emergency Shutdown: Master Control process died.");
     inbox.log.say(Level::Crit, "Heart is gone without a word; releasing everything that runs here.");
     // With heart gone nothing can interrupt this: the bridge is closed and signals are only noted.
     let released = inbox.beside(work.release_everything()).await;

@@ -2,14 +2,12 @@
 #![allow(clippy::unwrap_used)]
 
 use super::Words;
-use crate::hands::log::sentences;
 use std::path::Path;
-use systole_core::{Event, GroupId};
+use systole_core::Event;
 
 #[test]
 fn log_and_people_get_the_sentences_of_the_snapshot() {
     let mut begin = crate::hands::tests::begin(Path::new("/nonexistent"));
-    begin.configuration.groups.iter_mut().zip(1..).for_each(|(group, id)| group.id = GroupId(id));
     begin.configuration.groups[0].name = Some("shop".into());
     let words = Words::new(&begin.configuration);
     let file = "src/hands/news/snapshots/events.txt";
@@ -17,11 +15,7 @@ fn log_and_people_get_the_sentences_of_the_snapshot() {
     for line in expected.lines().filter(|line| line.starts_with('{')) {
         let event: Event = serde_json::from_str(line).map_err(|error| format!("{line}: {error}")).unwrap();
         said.push(line.to_owned());
-        said.extend(
-            sentences::of(&event, &sentences::View::new(&begin))
-                .iter()
-                .map(|(level, text)| format!("  log {level:?}: {text}")),
-        );
+        said.extend(words.log(&event, 18).iter().map(|(level, text)| format!("  log {level:?}: {text}")));
         said.extend(words.of(&event.into()).map(|(weight, text)| format!("  tell {weight:?}: {text}")));
     }
     if std::env::var_os("BLESS").is_some() {
