@@ -16,6 +16,8 @@ pub mod bridge;
 pub mod protocol;
 #[path = "../../crates/systole/src/ctl/check/render.rs"]
 pub mod render;
+#[path = "../../crates/systole/src/time.rs"]
+pub mod time;
 
 use std::fmt::{self, Write};
 use std::path::Path;

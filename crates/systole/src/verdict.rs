@@ -3,7 +3,6 @@
 
 pub mod found;
 pub mod maintenance;
-mod wire;
 
 use crate::exit;
 use crate::protocol::NOT_WATCHED;

@@ -34,7 +34,7 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
         Err(error) => return no_status(arguments, &error.to_string()),
     };
     let troubles = seen.troubles();
-    let level = leisure::level(&seen.status, &seen.found.fixed, paths);
+    let level = leisure::level(&seen.status, &seen.found.by_kind().fixed, paths);
     let code = worst(&troubles);
     let text = if arguments.json {
         seen.json(&troubles, level.derived())

@@ -11,7 +11,7 @@ use super::status::Seen;
 use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::decision::{Mark, OfGroup, Record};
-use crate::protocol::{Service, meant};
+use crate::protocol::{Finding, meant};
 use crate::text::clean;
 use crate::verdict::maintenance::sentence;
 use clap::Args;
@@ -54,18 +54,18 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
         let whole = json!({ "node": status.node, "age_ms": age_ms, "groups": all });
         serde_json::to_string_pretty(&whole).unwrap_or_default() + "\n"
     } else {
-        page(&status, age_ms, &groups, &found.services)
+        page(&status, age_ms, &groups, &found.findings)
     };
     output::tell(&text, 0)
 }
 
-fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)], services: &[Service]) -> String {
+fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)], findings: &[Finding]) -> String {
     let maintenance = status.maintenance.as_ref().map(|maintenance| clean(&sentence(maintenance), 1000) + ".\n\n");
     let old = telling::old(age_ms) + &maintenance.unwrap_or_default();
     if groups.is_empty() {
         return old + "haresources names no group.\n";
     }
-    let told = groups.iter().map(|(group, known)| telling::group(group, *known, services, status));
+    let told = groups.iter().map(|(group, known)| telling::group(group, *known, findings, status));
     let told: Vec<String> = told.collect();
     old + &told.join("\n")
 }

@@ -3,25 +3,49 @@
 //! well again; heart has `Hands::found`. Log and history hear it too.
 //! Not here: what follows from heart's own picture (verdict.rs).
 
-use super::services::Noted;
-use crate::protocol::{Finding, Found};
+use super::work::Source;
+use crate::protocol::ServiceState::{Starting, Stopping};
+use crate::protocol::{Detail, Finding, Found, Service};
+use crate::time::ms;
+use std::collections::BTreeMap;
+use tokio::time::Instant;
 
-/// All of it as it is kept.
+/// A start or a stop that is younger is nothing special.
+const LONG_MS: u64 = 10_000;
+
 #[derive(Debug, Clone, Default)]
 pub struct Picture {
     pub found: Found,
-    /// How long one of them has been starting is counted when somebody asks.
-    pub services: Vec<Noted>,
+    /// The list of each watcher, and when it last changed.
+    listed: BTreeMap<Source, (Instant, Vec<Detail>)>,
 }
 
 impl Picture {
     pub fn of(findings: Vec<Finding>) -> Picture {
-        Picture { found: Found { findings, ..Found::default() }, services: Vec::new() }
+        Picture { found: Found { findings }, listed: BTreeMap::new() }
     }
 
     /// As it is at this moment.
     pub fn told(&self) -> Found {
-        Found { services: self.services.iter().filter_map(Noted::told).collect(), ..self.found.clone() }
+        let aged = |mut detail, since: &Instant| {
+            if let Detail::Service(Service { state: Starting { for_ms, .. } | Stopping { for_ms, .. }, .. }) =
+                &mut detail
+            {
+                *for_ms = Some(ms(since.elapsed())).filter(|age| *age >= LONG_MS)?;
+            }
+            Some(Finding::from(detail))
+        };
+        let listed =
+            self.listed.values().flat_map(|(since, all)| all.iter().filter_map(|one| aged(one.clone(), since)));
+        Found { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
+    }
+
+    pub fn list(&mut self, source: Source, all: Vec<Detail>) {
+        if all.is_empty() {
+            self.listed.remove(&source);
+        } else if self.listed.get(&source).is_none_or(|(_, known)| *known != all) {
+            self.listed.insert(source, (Instant::now(), all));
+        }
     }
 
     /// True where nothing was known to be amiss with it before.
@@ -43,5 +67,17 @@ impl Picture {
     pub fn remove(&mut self, about: &str) -> Option<Finding> {
         let at = self.found.findings.iter().position(|known| known.about == about)?;
         Some(self.found.findings.remove(at))
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
+    let (mut picture, group) = (Picture::default(), systole_core::GroupId(1));
+    let service = Service { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
+    for expected in [None, Some("shop is starting for 12 s")] {
+        picture.list(Source::Job((group, 0)), vec![Detail::Service(service.clone())]);
+        tokio::time::advance(std::time::Duration::from_secs(6)).await;
+        assert_eq!(picture.told().findings.first().map(|finding| finding.text.as_str()), expected);
     }
 }

@@ -247,10 +247,7 @@ impl Inbox {
             Report::Reached { group, stage } => self.decisions.reached(group, stage),
             Report::Note { level, text } => self.log.say(level, &text),
             Report::Told(event) => self.tell(wall_ms(), &event),
-            Report::Rivals(rivals) => self.found.send_modify(|picture| picture.found.rivals = rivals),
-            Report::Fixed(fixed) => self.found.send_modify(|picture| picture.found.fixed = fixed),
-            Report::Routes(lost) => self.found.send_modify(|picture| picture.found.routes = lost),
-            Report::Services(noted) => self.found.send_modify(|picture| picture.services = noted),
+            Report::Listed(source, all) => self.found.send_modify(|picture| picture.list(source, all)),
             Report::Found(finding) => self.found(finding),
             Report::Mended(about) => self.mended(&about),
         }

@@ -4,6 +4,7 @@
 
 use crate::hands::executor::{Executor, Surroundings};
 use crate::hands::work::Report;
+use crate::protocol::{Detail, Found};
 use std::future::Future;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -191,8 +192,8 @@ pub fn environment() -> crate::hands::agent::environment::Environment {
     crate::hands::agent::environment::Environment::new(&configuration(vec![]))
 }
 
-fn told(noted: &[crate::hands::services::Noted]) -> Vec<String> {
-    noted.iter().filter_map(|noted| Some(format!("Services {}", noted.told()?))).collect()
+pub fn found(all: Vec<Detail>) -> Found {
+    Found { findings: all.into_iter().map(Into::into).collect() }
 }
 
 /// An executor, and what it reports.
@@ -252,12 +253,11 @@ impl Bench {
                 | Report::Readdressed(_)
                 | Report::Reached { .. }
                 | Report::Told(_)
-                | Report::Rivals(_)
-                | Report::Fixed(_)
-                | Report::Routes(_)
                 | Report::Mended(_) => {}
                 Report::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
-                Report::Services(noted) => self.notes.extend(told(&noted)),
+                Report::Listed(_, all) => {
+                    self.notes.extend(found(all).findings.iter().map(|one| format!("Services {}", one.text)))
+                }
             }
         }
     }
@@ -283,12 +283,11 @@ impl Bench {
                 | Report::Readdressed(_)
                 | Report::Reached { .. }
                 | Report::Told(_)
-                | Report::Rivals(_)
-                | Report::Fixed(_)
-                | Report::Routes(_)
                 | Report::Mended(_) => {}
                 Report::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
-                Report::Services(noted) => self.notes.extend(told(&noted)),
+                Report::Listed(_, all) => {
+                    self.notes.extend(found(all).findings.iter().map(|one| format!("Services {}", one.text)))
+                }
             }
         }
     }

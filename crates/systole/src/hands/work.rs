@@ -1,10 +1,9 @@
 //! What the main loop needs of the executor; a trait so that the loop can be tested by a script.
 //! Not here: how a resource is run (executor).
 
-use super::services::Noted;
 use crate::bridge::{Errand, Level};
 use crate::protocol::decision::Stage;
-use crate::protocol::{Finding, Fixed, LostRoute, Rival};
+use crate::protocol::{Detail, Finding};
 use std::time::Duration;
 use systole_core::{Condition, Event, GroupId, Input};
 
@@ -36,15 +35,20 @@ pub enum Report {
     /// Something is amiss here until `Mended` says the same words.
     Found(Finding),
     Mended(String),
-    /// Other machines that answer for addresses of this node now; each list replaces the one
-    /// before.
-    Rivals(Vec<Rival>),
-    /// Addresses that are held without a lifetime, as the kernel refused it; likewise.
-    Fixed(Vec<Fixed>),
-    /// Routes that are gone; likewise.
-    Routes(Vec<LostRoute>),
-    /// Services that people should know something of; likewise.
-    Services(Vec<Noted>),
+    /// All that a watcher finds now, in place of its last list. It writes its own lines to the log.
+    Listed(Source, Vec<Detail>),
+}
+
+/// A watcher that reports lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    Rivals,
+    Fixed,
+    Routes,
+    /// How a member of a group is, by its place in the line.
+    Service((GroupId, usize)),
+    /// What is being done with it.
+    Job((GroupId, usize)),
 }
 
 /// Runs the resources of this node.

@@ -3,12 +3,14 @@
 
 pub mod decision;
 mod delivered;
+mod detail;
 mod finding;
 mod history;
 pub mod lines;
 mod tally;
 
 pub use delivered::Delivered;
+pub use detail::{Detail, Fixed, LostRoute, NOT_WATCHED, Rival, Service, ServiceState};
 pub use finding::{FILES, Finding, Found};
 pub use history::{Entry, Story};
 pub use tally::Tally;
@@ -16,10 +18,8 @@ pub use tally::Tally;
 use decision::OfGroup;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::net::IpAddr;
 use systole_config::Protection;
-use systole_core::{Answer, Ask, GroupId, NodeName};
+use systole_core::{Answer, Ask, NodeName};
 
 /// Longest request line, in bytes.
 pub const REQUEST_MAX: usize = 64 * 1024;
@@ -122,115 +122,6 @@ pub struct ProtectionLevel {
     pub number: u8,
     /// The number with what it means, and what is missing for the next one.
     pub text: String,
-}
-
-/// Another machine that answers for an address of ours, or for everybody's, as `status` shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rival {
-    /// Nothing: it answers for addresses that nobody has.
-    pub address: Option<IpAddr>,
-    /// Its hardware address; where `unanswered`, its address.
-    pub by: String,
-    /// Milliseconds since it was first heard, and last.
-    pub for_ms: u64,
-    pub last_ms: u64,
-    /// It claims nothing: it is a host outside that answers this node, and not that address, which is here.
-    #[serde(default)]
-    pub unanswered: bool,
-}
-
-/// An address of ours that would stay for ever without this daemon, because the kernel refused its lifetime.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fixed {
-    pub address: IpAddr,
-    pub interface: String,
-    /// What the kernel said.
-    pub why: String,
-}
-
-/// A route that this node had and has no more.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LostRoute {
-    /// As `ip route add` takes it.
-    pub route: String,
-    /// The held address whose neighbours it led to; nothing: it is the default route.
-    pub address: Option<IpAddr>,
-    /// Why it is not put back.
-    pub why: Option<String>,
-}
-
-/// A service of this node that people should know something of.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Service {
-    pub group: GroupId,
-    pub service: String,
-    pub state: ServiceState,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ServiceState {
-    /// `unasked`: the daemon has not asked for it.
-    Starting {
-        for_ms: u64,
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        unasked: bool,
-    },
-    Stopping {
-        for_ms: u64,
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        unasked: bool,
-    },
-    /// Its `status` does not say whether it runs, and nothing else is asked.
-    NotWatched,
-    /// It runs, and says itself that something is wrong.
-    Degraded { why: String },
-}
-
-/// By these words the verdict knows that something may be dead.
-pub const NOT_WATCHED: &str = "is not watched";
-
-impl fmt::Display for Service {
-    /// The sentence of `status` and `why`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = &self.service;
-        match &self.state {
-            ServiceState::Starting { for_ms, unasked } => on_its_way(f, name, "starting", *for_ms, *unasked),
-            ServiceState::Stopping { for_ms, unasked } => on_its_way(f, name, "stopping", *for_ms, *unasked),
-            ServiceState::NotWatched => write!(
-                f,
-                "{name} {NOT_WATCHED}, as its status does not say whether it runs; below its line in haresources another \
-                 question can be given: #@ {name}: check=proc=NAME"
-            ),
-            ServiceState::Degraded { why } => write!(f, "{name} runs, but not as it should: {why}"),
-        }
-    }
-}
-
-fn on_its_way(f: &mut fmt::Formatter<'_>, name: &str, how: &str, for_ms: u64, unasked: bool) -> fmt::Result {
-    write!(f, "{name} is {how} for {} s", for_ms / 1000)?;
-    if unasked { f.write_str(", and this daemon has not asked for that: look at its log") } else { Ok(()) }
-}
-
-impl fmt::Display for LostRoute {
-    /// The sentence of log and `status`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.address {
-            None => write!(
-                f,
-                "the default route is gone, so this node answers nobody outside its own networks; if the network is not being \
-                 restarted, put it back: ip route add {}",
-                self.route
-            ),
-            Some(address) => write!(
-                f,
-                "the route to the neighbours of {address} is gone, so they get no answer, and it cannot be put back ({}): \
-                 look at ip rule and ip route; it was {}",
-                self.why.as_deref().unwrap_or("no reason is known"),
-                self.route
-            ),
-        }
-    }
 }
 
 /// The lines of one node, or why they are not known.

@@ -70,7 +70,7 @@ pub fn run(paths: &Paths) -> ExitCode {
     // Without that somebody else has to wait for a processor, and a list of processes says "exe"; nothing worse.
     let _ = (rustix::process::nice(10), rustix::thread::set_name(c"systole level"));
     if let Ok(seen) = Client::of(paths).ask(Look) {
-        let reached = level::in_force(&seen.status, &seen.found.fixed, paths);
+        let reached = level::in_force(&seen.status, &seen.found.by_kind().fixed, paths);
         if let Some(derived) = reached.derived() {
             let level = ProtectionLevel { number: derived.in_force(), text: reached.line() };
             // Who asked by `status` reads the file instead, and listens to nothing.

@@ -65,16 +65,16 @@ impl Seen {
 
     /// One object for programs. Keys are only ever added.
     pub fn object<'a>(&'a self, troubles: &'a [Trouble], level: Option<&'a Derived>) -> Object<'a> {
-        let exit = worst(troubles);
+        let (exit, found) = (worst(troubles), self.found.by_kind());
         Object {
             verdict: verdict::word(exit),
             exit,
             age_ms: self.age_ms,
             troubles: troubles.iter().map(|t| t.text.as_str()).collect(),
             protection: self.protection.as_ref().map(|keys| Protected { keys, open: keys.open() }),
-            rivals: &self.found.rivals,
-            lost_routes: &self.found.routes,
-            findings: &self.found.findings,
+            rivals: found.rivals,
+            lost_routes: found.routes,
+            findings: found.findings,
             not_watched: self.not_watched().map(|service| service.service.as_str()).collect(),
             level: level.map(Derived::in_force),
             level_detail: level,
@@ -85,7 +85,11 @@ impl Seen {
 
     /// What may be dead without anybody seeing it.
     pub fn not_watched(&self) -> impl Iterator<Item = &Service> {
-        self.found.services.iter().filter(|service| service.state == ServiceState::NotWatched)
+        self.found
+            .findings
+            .iter()
+            .filter_map(Finding::service)
+            .filter(|service| service.state == ServiceState::NotWatched)
     }
 
     pub(super) fn json(&self, troubles: &[Trouble], level: Option<&Derived>) -> String {
@@ -109,12 +113,12 @@ pub struct Object<'a> {
     age_ms: u64,
     troubles: Vec<&'a str>,
     protection: Option<Protected<'a>>,
-    /// Other machines that answer for addresses of this node, or for all addresses.
-    rivals: &'a [Rival],
+    /// Who else answers for addresses of this node, or for everybody's.
+    rivals: Vec<Rival>,
     /// Routes that this node had and has no more.
-    lost_routes: &'a [LostRoute],
+    lost_routes: Vec<LostRoute>,
     /// What else hands has found amiss here.
-    findings: &'a [Finding],
+    findings: Vec<Finding>,
     /// Services that may be dead without anybody seeing it.
     not_watched: Vec<&'a str>,
     /// Protection level that holds now, derived from the files and what does not work; null where it was not, or not yet.

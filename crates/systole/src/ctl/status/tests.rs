@@ -4,11 +4,11 @@
 use super::page::page;
 use super::{Seen, StatusArgs, for_people};
 use crate::ctl::rehearse::level::Derived;
-use crate::protocol::{Reply, Service, ServiceState, Told};
+use crate::protocol::{Detail, Reply, Service, ServiceState, Told};
 use crate::samples::{status, status_with_ping};
 use crate::time::span;
-use crate::verdict::found::of_fixed;
 use crate::verdict::{troubles, worst};
+use serde_json::json;
 use systole_config::{KeyName, Method, Protection};
 use systole_core::status::{FollowStatus, MaintenanceStatus, Named, PingStatus, SilenceStatus, Verdict};
 use systole_core::{
@@ -185,7 +185,7 @@ fn what_may_be_dead_unseen_is_not_called_fine() {
         (starts(false), "everything is fine", 0),
         (service(ServiceState::NotWatched), "not everything is watched", 0),
     ] {
-        seen.found.services = vec![service];
+        seen.found.findings = vec![Detail::Service(service).into()];
         let text = for_people(&seen, false);
         assert!(text.starts_with(&format!("● alpha: {verdict} ")) && worst(&seen.troubles()) == code, "{text}");
     }
@@ -315,17 +315,30 @@ fn what_frames_prove_is_one_line_of_the_page_and_an_object_of_the_json() {
 }
 
 #[test]
-fn an_address_that_does_not_expire_is_named_with_its_interface_and_what_that_means() {
-    let fixed = crate::protocol::Fixed {
-        address: "192.0.2.7".parse().unwrap(),
-        interface: "eth0".into(),
-        why: "Invalid argument (os error 22)".into(),
-    };
-    let said = of_fixed(&fixed);
-    assert_eq!(said.code, 1);
-    let begin =
-        "192.0.2.7 on eth0 does not expire, as the kernel refuses it a lifetime (Invalid argument (os error 22)): ";
-    assert!(said.text.starts_with(begin) && said.text.contains("the address stays here"), "{}", said.text);
+fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_were() {
+    let rival = |address: Option<&str>, unanswered| json!({ "address": address, "by": "X", "for_ms": 65_000, "last_ms": 500, "unanswered": unanswered });
+    let lists = json!({
+        "rivals": [rival(Some("192.0.2.7"), false), rival(Some("192.0.2.7"), true), rival(None, false)],
+        "fixed": [{ "address": "192.0.2.7", "interface": "eth0", "why": "no" }],
+        "routes": [{ "route": "default via 192.0.2.1", "address": null, "why": null }],
+        "findings": [{ "about": "the disk", "text": "the disk is full" }],
+        "services": [{ "group": 1, "service": "shop", "state": { "degraded": { "why": "slow" } } }],
+    });
+    let seen = Seen { found: serde_json::from_value(lists.clone()).unwrap(), ..seen(&status(), 0) };
+    assert_eq!(json!(seen.found), lists);
+    let beginnings = [
+        "X also answers for 192.0.2.7, which is here (for 1 min 5 s, last heard 0.5 s ago): ",
+        "X answers this node, but not 192.0.2.7",
+        "X answers for addresses that nobody has (proxy ARP",
+        "192.0.2.7 on eth0 does not expire, as the kernel refuses it a lifetime (no): ",
+        "the default route is gone",
+        "the disk is full",
+        "shop runs, but not as it should: slow",
+    ];
+    let troubles = seen.troubles();
+    for (at, begin) in beginnings.iter().enumerate() {
+        assert!(troubles[at].code == 1 && troubles[at].text.starts_with(begin), "{troubles:?}");
+    }
 }
 
 #[test]

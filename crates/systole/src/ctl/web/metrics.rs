@@ -33,13 +33,24 @@ pub fn text(seen: &Seen) -> String {
         end,
     );
     let address = |rival: &Rival| Some((rival.address?.to_string(), u8::from(!rival.unanswered)));
-    let rivals: Vec<(String, u8)> = seen.found.rivals.iter().filter_map(address).collect();
+    let rivals: Vec<(String, u8)> = seen.found.by_kind().rivals.iter().filter_map(address).collect();
     page.gauge(
         "systole_address_rival",
         "1 for each address of ours that another machine answers for, too",
         rivals.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
     );
+    findings(&mut page, seen);
     page.text
+}
+
+fn findings(page: &mut Page, seen: &Seen) {
+    // Prometheus refuses two samples with the same labels.
+    let mut all = std::collections::BTreeMap::<&str, u8>::new();
+    for finding in &seen.found.findings {
+        *all.entry(&finding.about).or_default() |= u8::from(!finding.remark);
+    }
+    let all = all.into_iter().map(|(about, weight)| (vec![("about", about)], weight));
+    page.gauge("systole_finding", "What is amiss on this node: 1 needs attention, 0 is a remark", all);
 }
 
 fn groups(page: &mut Page, seen: &Seen) {

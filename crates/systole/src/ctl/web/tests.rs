@@ -61,7 +61,7 @@ fn told(status: Status) -> Told {
     let of = OfGroup { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally };
     let level = Some(ProtectionLevel { number: 1, text: "Protection level 1 of 4".into() });
     let blind = Service { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
-    let found = Found { services: vec![blind], ..Found::default() };
+    let found = Found { findings: vec![crate::protocol::Detail::Service(blind).into()] };
     let reply = Reply { age_ms: 0, answer: Answer::Status(Box::new(status)) };
     let version = Some(crate::VERSION.to_owned());
     Told { decisions: Some(vec![of]), level, version, found, ..Told::alone(reply) }

@@ -3,7 +3,7 @@
 
 use super::{between, ms};
 use crate::ctl::status::limit_words;
-use crate::protocol::Service;
+use crate::protocol::Finding;
 use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
 use crate::text::clean;
 use crate::time::{Local, span};
@@ -24,7 +24,7 @@ pub fn old(age_ms: u64) -> String {
 }
 
 /// Everything about one group.
-pub fn group(group: &GroupStatus, known: Option<&OfGroup>, services: &[Service], status: &Status) -> String {
+pub fn group(group: &GroupStatus, known: Option<&OfGroup>, findings: &[Finding], status: &Status) -> String {
     let mut out = String::new();
     let (key, why, since) = (clean(&group.key, 200), clean(&group.why, LONG), span(group.since_ms));
     let me = &status.node;
@@ -42,8 +42,8 @@ pub fn group(group: &GroupStatus, known: Option<&OfGroup>, services: &[Service],
     for trouble in about(group) {
         let _ = writeln!(out, "  ! {}", clean(&trouble.text, LONG));
     }
-    for service in services.iter().filter(|service| service.group == group.group) {
-        let _ = writeln!(out, "  ! {}", clean(&service.to_string(), LONG));
+    for finding in findings.iter().filter(|finding| finding.service().is_some_and(|of| of.group == group.group)) {
+        let _ = writeln!(out, "  ! {}", clean(&finding.text, LONG));
     }
     let Some(known) = known else { return out + "  Nothing was decided about it on this node since it was started.\n" };
     refusals(&mut out, "Refused since", &known.refused);

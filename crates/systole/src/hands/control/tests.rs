@@ -8,7 +8,8 @@ use super::connection::{self, Desk};
 use super::socket;
 use crate::hands::asks::{Known, Request};
 use crate::hands::found::Picture;
-use crate::protocol::{Fixed, REQUEST_MAX, Reply, Told};
+use crate::hands::work::Source;
+use crate::protocol::{Detail, Fixed, REQUEST_MAX, Reply, Told};
 use crate::samples::status;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -81,12 +82,12 @@ async fn a_status_tells_which_addresses_do_not_expire_now() {
     let mut client = BufReader::new(client);
     let one = Fixed { address: "192.0.2.7".parse().unwrap(), interface: "eth0".into(), why: "refused".into() };
     for now in [vec![], vec![one], vec![]] {
-        found.send_modify(|picture| picture.found.fixed.clone_from(&now));
+        found.send_modify(|picture| picture.list(Source::Fixed, now.iter().cloned().map(Detail::Fixed).collect()));
         client.write_all(STATUS.as_bytes()).await.unwrap();
         requests.recv().await.unwrap().reply.send(Answer::Status(Box::new(status()))).unwrap();
         let mut line = String::new();
         client.read_line(&mut line).await.unwrap();
-        assert_eq!(serde_json::from_str::<Told>(&line).unwrap().found.fixed, now);
+        assert_eq!(serde_json::from_str::<Told>(&line).unwrap().found.by_kind().fixed, now);
     }
 }
 

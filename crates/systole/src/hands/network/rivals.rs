@@ -12,8 +12,8 @@ use super::wire::asker::{Asker, Sent};
 use super::wire::pace::Need;
 use crate::hands::task::{Locked, Task};
 use crate::hands::tick;
-use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::hands::work::{Report, Source};
+use crate::protocol::{Detail, Finding};
 use claims::Claims;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -87,7 +87,7 @@ impl Rivals {
         claims.settle(now, kernel::interface_name).into_iter().for_each(|event| reporter.send(Report::Told(event)));
         let rivals = claims.rivals(now);
         if std::mem::replace(&mut self.any_reported, !rivals.is_empty()) || self.any_reported {
-            reporter.send(Report::Rivals(rivals));
+            reporter.send(Report::Listed(Source::Rivals, rivals.into_iter().map(Detail::Rival).collect()));
         }
     }
 

@@ -5,8 +5,8 @@
 use crate::bridge::Level;
 use crate::hands::network::kernel::{self, netlink};
 use crate::hands::network::reporter::Reporter;
-use crate::hands::work::Report;
-use crate::protocol::Fixed;
+use crate::hands::work::{Report, Source};
+use crate::protocol::{Detail, Fixed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -100,7 +100,8 @@ impl Writer {
     fn report(&mut self) {
         if !self.fixed.values().eq(&self.reported) {
             self.reported = self.fixed.values().cloned().collect();
-            self.reporter.send(Report::Fixed(self.reported.clone()));
+            self.reporter
+                .send(Report::Listed(Source::Fixed, self.reported.iter().cloned().map(Detail::Fixed).collect()));
         }
     }
 }

@@ -4,7 +4,7 @@
 use super::*;
 use crate::hands::network::Network;
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{cable, in_private_network, ip, until};
+use crate::hands::testing::{cable, found, in_private_network, ip, until};
 use crate::protocol::Rival;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
@@ -42,7 +42,7 @@ impl Bench {
         loop {
             match self.reports.recv().await.unwrap() {
                 Report::Told(event) => return event,
-                Report::Rivals(rivals) => self.shown = rivals,
+                Report::Listed(_, rivals) => self.shown = found(rivals).by_kind().rivals,
                 other => panic!("{other:?}"),
             }
         }
@@ -50,8 +50,8 @@ impl Bench {
 
     async fn shows(&mut self, count: usize) {
         while self.shown.len() != count {
-            if let Report::Rivals(rivals) = self.reports.recv().await.unwrap() {
-                self.shown = rivals;
+            if let Report::Listed(_, rivals) = self.reports.recv().await.unwrap() {
+                self.shown = found(rivals).by_kind().rivals;
             }
         }
     }

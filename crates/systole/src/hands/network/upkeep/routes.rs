@@ -11,8 +11,8 @@ use crate::hands::network::snapshot::{Subnet, v4};
 use crate::hands::network::sockets::Arrivals;
 use crate::hands::task::Locked;
 use crate::hands::tick;
-use crate::hands::work::Report;
-use crate::protocol::LostRoute;
+use crate::hands::work::{Report, Source};
+use crate::protocol::{Detail, LostRoute};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ pub async fn watch(addresses: Locked<Addresses>) {
     loop {
         let lost = routes.check(&mut addresses.lock());
         if lost != reported {
-            reporter.send(Report::Routes(lost.clone()));
+            reporter.send(Report::Listed(Source::Routes, lost.iter().cloned().map(Detail::Route).collect()));
             reported = lost;
         }
         let changed = async {

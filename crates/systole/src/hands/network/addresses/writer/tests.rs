@@ -3,7 +3,7 @@
 
 use super::{FOREVER, Fixed};
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{cable, in_private_network, ip};
+use crate::hands::testing::{cable, found, in_private_network, ip};
 use crate::hands::work::Report;
 use systole_sys::wait::monotonic_ns;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -13,7 +13,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<Strin
     let mut lines = Vec::new();
     loop {
         match reports.recv().await.unwrap() {
-            Report::Fixed(all) => return (all, lines),
+            Report::Listed(_, all) => return (found(all).by_kind().fixed, lines),
             Report::Note { text, .. } => lines.push(text),
             other => panic!("{other:?}"),
         }

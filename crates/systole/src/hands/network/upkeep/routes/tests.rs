@@ -4,7 +4,7 @@
 use super::*;
 use crate::hands::network::ledger::Ledger;
 use crate::hands::network::testing::{logged, node, spec};
-use crate::hands::testing::{cable, in_private_network, ip};
+use crate::hands::testing::{cable, found, in_private_network, ip};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 const FLUSH: &str = "route flush dev left";
@@ -14,7 +14,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<LostRoute>, Vec<S
     let mut lines = Vec::new();
     loop {
         match reports.recv().await.unwrap() {
-            Report::Routes(all) => return (all, lines),
+            Report::Listed(_, all) => return (found(all).by_kind().routes, lines),
             Report::Note { text, .. } => lines.push(text),
             other => panic!("{other:?}"),
         }
