@@ -175,7 +175,7 @@ pub fn main() -> ExitCode {
         Command::Plan(arguments) => rehearse::situation::run(&arguments, &paths),
         Command::Rehearse(arguments) => rehearse::run(&arguments, &paths),
         Command::Daemon(arguments) => daemon::run(&arguments, &paths),
-        Command::Level => status::derive_level(&paths),
+        Command::Level => rehearse::level::run(&paths),
         Command::Hands => hands::main(),
         Command::Definitions => definitions::run(),
     }

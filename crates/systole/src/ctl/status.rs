@@ -1,19 +1,20 @@
 //! `systole status`: asks the daemon of this machine and shows what it knows.
 //! Not here: the verdict (verdict), the page for people (page).
 
-mod leisure;
 mod page;
 mod seen;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, Look};
+use super::client::{Client, WithLevel};
 use super::output;
+use super::rehearse::level::of_files;
 use crate::exit;
 use crate::paths::Paths;
+use crate::protocol::level::{Faults, ProtectionLevel};
+use crate::text::clean;
 use crate::verdict::worst;
 use clap::Args;
-pub use leisure::run as derive_level;
 pub use page::limit_words;
 pub use seen::Seen;
 use std::io::IsTerminal;
@@ -29,19 +30,30 @@ pub struct StatusArgs {
 
 /// `systole status`
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
-    let seen = match Client::of(paths).ask(Look) {
+    let seen = match Client::of(paths).ask(WithLevel) {
         Ok(seen) => seen,
         Err(error) => return no_status(arguments, &error.to_string()),
     };
     let troubles = seen.troubles();
-    let level = leisure::level(&seen.status, &seen.found.by_kind().fixed, paths);
+    let level = level(&seen, paths);
     let code = worst(&troubles);
     let text = if arguments.json {
-        seen.json(&troubles, level.derived())
+        seen.json(&troubles, level.ok().and_then(|level| level.detail).as_ref())
     } else {
-        for_people(&seen, colour()) + &format!("\n{}\n", level.line())
+        for_people(&seen, colour()) + &format!("\n{}\n", level.map_or_else(|why| why, |level| level.text))
     };
     output::tell(&text, code)
+}
+
+/// The protection level, or a line that says why there is none.
+fn level(seen: &Seen, paths: &Paths) -> Result<ProtectionLevel, String> {
+    let level = match (&seen.level, &seen.no_level) {
+        (Some(level), _) => Ok(level.clone()),
+        (None, Some(why)) => Err(clean(why, 1000)),
+        _ if seen.version.as_deref() != Some(crate::VERSION) => of_files(paths, Faults::of(&seen.status, &seen.found)),
+        _ => return Err("Protection level: being derived from the files; ask again later".into()),
+    };
+    level.map_err(|why| format!("Protection level not derived: {why}"))
 }
 
 /// The page, without the protection level.

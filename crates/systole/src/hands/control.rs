@@ -50,8 +50,7 @@ pub struct Beside {
     pub ways: Option<Ways>,
     /// For `systole why`.
     pub decisions: Option<Arc<Decisions>>,
-    /// For `systole web`.
-    pub level: Option<Arc<Leveller>>,
+    pub level: Option<Leveller>,
     /// By which words people call a group, and its key.
     pub called: Arc<BTreeMap<String, String>>,
     /// By key, the name that a group was given.

@@ -103,7 +103,7 @@ fn executor(begin: &Begin, reports: mpsc::UnboundedSender<Report>) -> impl Work 
 }
 
 /// What the control socket tells beside heart's answers.
-fn beside(begin: &Begin, inbox: &Inbox) -> control::Beside {
+fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
     control::Beside {
         proves: Some(Arc::clone(&inbox.proves)),
         found: inbox.found.subscribe(),
@@ -127,7 +127,7 @@ async fn live<W: Work>(
 ) -> anyhow::Result<()> {
     let (reading, writing) = bridge.into_split();
     let mut reading = BufReader::new(reading);
-    let begin = begin(&mut reading).await?;
+    let begin = Arc::new(begin(&mut reading).await?);
     let (reporter, reports) = mpsc::unbounded_channel();
     let mut work = make(&begin, reporter.clone());
     let _ports = last_words::hold_ports(&begin);

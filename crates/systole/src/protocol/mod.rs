@@ -6,6 +6,7 @@ mod delivered;
 mod detail;
 mod finding;
 mod history;
+pub mod level;
 pub mod lines;
 mod tally;
 
@@ -13,6 +14,7 @@ pub use delivered::Delivered;
 pub use detail::{Detail, Fixed, LostRoute, NOT_WATCHED, Rival, Service, ServiceState};
 pub use finding::{FILES, Finding, Found};
 pub use history::{Entry, Story};
+pub use level::ProtectionLevel;
 pub use tally::Tally;
 
 use decision::OfGroup;
@@ -87,9 +89,12 @@ pub struct Told {
     pub history: Option<BTreeMap<NodeName, StoryOf>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notified: Option<Vec<Delivered>>,
-    /// Beside the decisions; nothing where it is not known yet.
+    /// Where it was asked for, and is known already.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
+    /// Why no level can be derived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_level: Option<String>,
     /// Beside the decisions: by which words people call a group, and its key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub called: BTreeMap<String, String>,
@@ -112,16 +117,21 @@ impl Told {
     pub fn alone(reply: Reply) -> Told {
         let (protection, found, compared, decisions, level) = Default::default();
         let (history, notified, called, names, version) = Default::default();
-        Told { reply, protection, found, compared, decisions, history, notified, level, called, names, version }
+        Told {
+            reply,
+            no_level: None,
+            protection,
+            found,
+            compared,
+            decisions,
+            history,
+            notified,
+            level,
+            called,
+            names,
+            version,
+        }
     }
-}
-
-/// What `systole level` prints.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProtectionLevel {
-    pub number: u8,
-    /// The number with what it means, and what is missing for the next one.
-    pub text: String,
 }
 
 /// The lines of one node, or why they are not known.

@@ -21,7 +21,7 @@ pub trait Query {
 
 /// A query without parameters.
 macro_rules! query {
-    ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr) => {
+    ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr $(, level: $level:literal)?) => {
         pub struct $name;
 
         impl Query for $name {
@@ -33,11 +33,15 @@ macro_rules! query {
             fn read(told: Told) -> Option<$answer> {
                 Some(told).and_then($read)
             }
+            $(fn with_level(&self) -> bool {
+                $level
+            })?
         }
     };
 }
 
 query!(Look -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read);
+query!(WithLevel -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read, level: true);
 query!(ReadKeys -> String, 12 s, Wanted::Want(Want::Keys), Ask::read);
 // These two come from the other nodes, in many parts.
 query!(History -> BTreeMap<NodeName, StoryOf>, 60 s, Wanted::Want(Want::History), |told| told.history);

@@ -3,6 +3,7 @@
 
 use super::situation::tests_only as told;
 use super::*;
+use crate::protocol::level::{Faults, ProtectionLevel};
 use crate::samples;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -84,14 +85,16 @@ fn a_situation_and_a_change_are_told() {
     }
 }
 
+fn in_force(status: &systole_core::Status, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
+    level::of_files(paths, Faults { fixed: fixed.to_vec(), ..Faults::of(status, &Default::default()) }).unwrap()
+}
+
 #[test]
-fn the_level_in_force_is_derived_once_and_only_for_the_files_in_force() {
+fn the_level_in_force_is_derived_once_and_follows_the_links() {
     let root = directory("bcast eth0\nserial /dev/ttyS0\n", "alpha IPaddr2::192.168.1.236/24/eth0:0\n");
     let mut status = samples::status();
-    let found = |status: &systole_core::Status| level::in_force(status, &[], &paths(root.path())).derived().cloned();
-    assert_eq!(level::known(&status, &[], &paths(root.path())), level::Reached::Pending);
+    let found = |status: &systole_core::Status| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
-    assert_eq!(level::known(&status, &[], &paths(root.path())).derived(), Some(&derived));
     assert_eq!((derived.level, &derived.now), (2, &None));
     assert!(derived.missing.contains("a lease or fencing"), "{}", derived.missing);
     // What is left when one of two media does not work: as if it were not in the files.
@@ -105,8 +108,8 @@ fn the_level_in_force_is_derived_once_and_only_for_the_files_in_force() {
             links.filter(|link| link.link == serial).for_each(|link| link.up = false);
         }
         let now = found(&lame).unwrap().now.unwrap();
-        assert_eq!((now.level, now.without, now.fixed), (0, vec![serial.clone()], vec![]), "{part}");
-        let line = level::in_force(&lame, &[], &paths(root.path())).line();
+        assert_eq!((now.level, now.faults.without, now.faults.fixed), (0, vec![serial.clone()], vec![]), "{part}");
+        let line = in_force(&lame, &[], &paths(root.path())).text;
         assert!(
             line.starts_with("Protection level 0 of 4, as /dev/ttyS0 does not work: a single network fault"),
             "{line}"
@@ -124,32 +127,29 @@ fn the_level_in_force_is_derived_once_and_only_for_the_files_in_force() {
     let kept = fs::read_to_string(root.path().join("level")).unwrap();
     fs::write(root.path().join("level"), kept.replace("\"level\":2", "\"level\":3")).unwrap();
     assert_eq!(found(&status).unwrap().level, 3, "it is read, not derived");
-    fs::write(root.path().join("haresources"), "beta IPaddr2::192.168.1.236/24/eth0:0\n").unwrap();
-    assert_eq!(level::in_force(&status, &[], &paths(root.path())), level::Reached::Changed);
     fs::remove_file(root.path().join("ha.cf")).unwrap();
-    assert_eq!(level::in_force(&status, &[], &paths(root.path())), level::Reached::Unknown);
+    assert!(level::of_files(&paths(root.path()), Faults::default()).unwrap_err().contains("cannot be read"));
 }
 
 #[test]
 fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
     let haresources = "alpha IPaddr2::192.168.1.236/24/eth0:0\n";
     let address: std::net::IpAddr = "192.168.1.236".parse().unwrap();
-    let fixed = crate::protocol::Fixed { address, interface: "eth0".into(), why: "refused".into() };
     for (level, media) in [(2, MEDIA.to_owned()), (1, format!("{MEDIA}#@ probe off\n"))] {
         let root = directory(&media, haresources);
-        let reached = level::in_force(&samples::status(), std::slice::from_ref(&fixed), &paths(root.path()));
-        let derived = reached.derived().unwrap();
+        let reached = in_force(&samples::status(), &[address], &paths(root.path()));
+        let derived = reached.detail.unwrap();
         let now = derived.now.clone().unwrap();
         assert_eq!((derived.level, derived.in_force()), (level, 0), "{media}");
-        assert_eq!((now.level, now.without.len(), &now.fixed), (0, 0, &vec![address]));
+        assert_eq!((now.level, now.faults.without.len(), &now.faults.fixed), (0, 0, &vec![address]));
         let off = directory(&format!("{media}#@ expire off\n"), haresources);
-        let by_files = level::in_force(&samples::status(), &[], &paths(off.path()));
-        let by_files = by_files.derived().unwrap();
+        let by_files = in_force(&samples::status(), &[], &paths(off.path()));
+        let by_files = by_files.detail.unwrap();
         assert_eq!((by_files.level, &by_files.means), (now.level, &now.means));
         assert_eq!(by_files.missing, format!("{}; `#@ expire on` in ha.cf of all nodes gives {level}", now.missing));
     }
     let root = pair(MEDIA);
-    let text = level::in_force(&samples::status(), &[fixed], &paths(root.path())).line();
+    let text = in_force(&samples::status(), &[address], &paths(root.path())).text;
     let expected = "\
 Protection level 0 of 4, as 192.168.1.236 does not expire: once a daemon has died, a network fault makes two owners
   missing for 1: when nothing passes on eth0 after both processes of alpha were killed, both nodes hold \
@@ -182,15 +182,8 @@ fn many_groups_of_a_kind_take_no_longer_than_one() {
     let whole = plan(&paths(root.path())).unwrap();
     let kinds: Vec<String> = whole.of_each_kind().groups().iter().map(|group| group.nodes[0].to_string()).collect();
     assert_eq!(kinds, ["beta", "alpha"]);
-    let mut status = samples::status();
-    let sample = status.groups.remove(0);
-    let group = |group: &systole_core::GroupSettings| systole_core::status::GroupStatus {
-        key: group.key.clone(),
-        home: group.nodes[0].clone(),
-        ..sample.clone()
-    };
-    status.groups = whole.groups().iter().map(group).collect();
-    assert_eq!(level::in_force(&status, &[], &paths(root.path())).derived().unwrap().level, 2);
+    let status = samples::status();
+    assert_eq!(in_force(&status, &[], &paths(root.path())).detail.unwrap().level, 2);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! What the daemon told of this moment, with what is amiss in it, and its form for programs.
-//! Not here: the page for people (page), the protection level (leisure).
+//! Not here: the page for people (page).
 
-use crate::ctl::rehearse::level::Derived;
 use crate::protocol::decision::OfGroup;
+use crate::protocol::level::Derived;
 use crate::protocol::{Finding, Found, LostRoute, ProtectionLevel, Reply, Rival, Service, ServiceState, Told};
 use crate::text::clean;
 use crate::verdict;
@@ -23,6 +23,8 @@ pub struct Seen {
     /// Where they were asked for.
     pub decisions: Vec<OfGroup>,
     pub level: Option<ProtectionLevel>,
+    /// Why none can be derived.
+    pub no_level: Option<String>,
     /// By which words people call a group, and its key.
     pub called: BTreeMap<String, String>,
     /// By key, the name that a group was given.
@@ -35,11 +37,11 @@ impl Seen {
     /// # Errors
     /// The reply, where it is no status.
     pub fn of(told: Told) -> Result<Seen, Reply> {
-        let Told { reply, protection, found, decisions, level, called, names, version, .. } = told;
+        let Told { reply, protection, found, decisions, level, no_level, called, names, version, .. } = told;
         match reply {
             Reply { age_ms, answer: Answer::Status(status) } => {
                 let decisions = decisions.unwrap_or_default();
-                Ok(Seen { status, age_ms, protection, found, decisions, level, called, names, version })
+                Ok(Seen { status, age_ms, protection, found, decisions, level, no_level, called, names, version })
             }
             other => Err(other),
         }

@@ -3,7 +3,7 @@
 
 use super::page::page;
 use super::{Seen, StatusArgs, for_people};
-use crate::ctl::rehearse::level::Derived;
+use crate::protocol::level::Derived;
 use crate::protocol::{Detail, Reply, Service, ServiceState, Told};
 use crate::samples::{status, status_with_ping};
 use crate::time::span;
@@ -356,7 +356,7 @@ fn without_a_daemon_the_exit_status_is_three_and_the_socket_is_named() {
     let paths = crate::paths::Paths { config_dir: None, state_dir: dir.path().into(), run_dir: dir.path().into() };
     let code = super::run(&StatusArgs { json: false }, &paths);
     assert_eq!(format!("{code:?}"), format!("{:?}", std::process::ExitCode::from(3)));
-    let error = super::Client::of(&paths).ask(super::Look).unwrap_err();
+    let error = super::Client::of(&paths).ask(super::WithLevel).unwrap_err();
     let text = error.to_string();
     assert!(
         text.contains(&paths.control().display().to_string()) && text.contains("systoled is not running"),

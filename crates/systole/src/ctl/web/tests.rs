@@ -59,7 +59,7 @@ fn told(status: Status) -> Told {
     let mut tally = Tally::default();
     tally.taken(&record, 0);
     let of = OfGroup { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally };
-    let level = Some(ProtectionLevel { number: 1, text: "Protection level 1 of 4".into() });
+    let level = Some(ProtectionLevel { detail: None, number: 1, text: "Protection level 1 of 4".into() });
     let blind = Service { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
     let found = Found { findings: vec![crate::protocol::Detail::Service(blind).into()] };
     let reply = Reply { age_ms: 0, answer: Answer::Status(Box::new(status)) };

@@ -3,8 +3,8 @@
 
 use super::Beside;
 use crate::hands::asks::{Known, Request};
-use crate::hands::level::Leveller;
 use crate::protocol::decision::OfGroup;
+use crate::protocol::level::Faults;
 use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
 use crate::time::ms;
 use std::io;
@@ -18,6 +18,8 @@ use tokio::sync::{oneshot, watch};
 
 /// A heart that does not answer a status within this time is shown by its last one.
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
+/// Enough to derive the protection level with the times of the tutorial.
+const LEVEL_WITHIN: Duration = Duration::from_secs(1);
 /// A client that says nothing, or does not take its answer, for so long is dropped.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -40,14 +42,14 @@ impl Desk {
         Desk { beside, ..self }
     }
 
-    /// The reply; a status with what hands knows beside it.
-    fn told(&self, reply: Reply) -> Told {
-        if !matches!(reply.answer, Answer::Status(_)) {
-            return Told::alone(reply);
-        }
+    /// A status with what hands knows beside it. `level`: how long to wait for the protection level, if that is wanted.
+    async fn told(&self, reply: Reply, level: Option<Duration>) -> Told {
+        let Answer::Status(status) = &reply.answer else { return Told::alone(reply) };
+        let found = self.beside.found.borrow().told();
+        let level = async { self.beside.level.as_ref()?.level(Faults::of(status, &found), level?).await }.await;
+        let (level, no_level) = (level.clone().and_then(Result::ok), level.and_then(Result::err));
         let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
-        let version = Some(crate::VERSION.to_owned());
-        Told { protection, found: self.beside.found.borrow().told(), version, ..Told::alone(reply) }
+        Told { protection, found, level, no_level, version: Some(crate::VERSION.to_owned()), ..Told::alone(reply) }
     }
 
     /// A group by its key, however it was called, and a node by its whole name.
@@ -120,16 +122,20 @@ async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWri
     let be_root = |to| refuse(format!("user {} may read the status; {to}, be root (sudo)", peer.uid()));
     let beside = &desk.beside;
     Some(match question.wanted {
-        Wanted::Ask(Ask::Status) => desk.told(reply(Ask::Status, peer, desk, client).await?),
+        Wanted::Ask(Ask::Status) => {
+            desk.told(reply(Ask::Status, peer, desk, client).await?, question.level.then_some(LEVEL_WITHIN)).await
+        }
         Wanted::Explain(_) => {
-            let told = desk.told(reply(Ask::Status, peer, desk, client).await?);
+            // The page asks again in a moment, and has no time to wait.
+            let told = desk
+                .told(reply(Ask::Status, peer, desk, client).await?, question.level.then_some(Duration::ZERO))
+                .await;
             let mut decisions = beside.decisions.as_ref().map(|decisions| decisions.all());
             if !may_act(peer) {
                 decisions.iter_mut().flatten().for_each(OfGroup::hide_arguments);
             }
-            let level = beside.level.as_ref().filter(|_| question.level).and_then(Leveller::known);
             let (called, names) = (beside.called.as_ref().clone(), beside.names.as_ref().clone());
-            Told { decisions, level, called, names, ..told }
+            Told { decisions, called, names, ..told }
         }
         Wanted::Want(Want::History) => {
             Told { history: Some(beside.comparing.as_ref()?.histories().await), ..done("told") }
