@@ -29,7 +29,7 @@ pub const LIFE: &str = "life";
 /// How far each peer was heard.
 pub const PEERS: &str = "peers";
 
-/// Who writes; both may be at it for a moment, when a heart starts while the hands of the one before still releases.
+/// Each writer has its own temporary file: a new heart may start while the previous hands still writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Writer {
     Heart,

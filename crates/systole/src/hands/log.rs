@@ -3,12 +3,11 @@
 //! Not here: what the lines say (news), how each target spells them.
 
 mod files;
-mod journal;
 mod limit;
 mod line;
 mod outlet;
+mod stdout;
 mod syslog;
-mod terminal;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +17,7 @@ use crate::text::clean;
 use limit::Limit;
 pub use line::Line;
 use outlet::{Outlet, Warn};
+use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -144,14 +144,17 @@ fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Tar
     if let Some(facility) = facility {
         all.push(Box::new(syslog::Syslog::new(syslog, facility, debug)));
     }
-    let journal = journal::stdout_is_journal();
-    match begin.log {
-        LogTarget::Syslog => {}
+    let journal = stdout::is_journal();
+    let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+    let spell: fn(&Line) -> String = match begin.log {
+        LogTarget::Syslog => return all,
         // The journal reads syslog too; the same line twice helps nobody.
-        LogTarget::Human if journal && facility.is_some() => {}
-        LogTarget::Human if journal => all.push(Box::new(journal::Journal::new(debug))),
-        LogTarget::Human => all.push(Box::new(terminal::Human::new(debug))),
-        LogTarget::Json => all.push(Box::new(terminal::Json::new(debug))),
-    }
+        LogTarget::Human if journal && facility.is_some() => return all,
+        LogTarget::Human if journal => stdout::journal,
+        LogTarget::Human if colour => |line| stdout::human(line, true),
+        LogTarget::Human => |line| stdout::human(line, false),
+        LogTarget::Json => |line| line.json() + "\n",
+    };
+    all.push(Box::new(stdout::Stdout { debug, spell }));
     all
 }

@@ -20,7 +20,7 @@ use tokio::sync::{oneshot, watch};
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
 /// Enough to derive the protection level with the times of the tutorial.
 const LEVEL_WITHIN: Duration = Duration::from_secs(1);
-/// A client that says nothing, or does not take its answer, for so long is dropped.
+/// A client that says nothing, or does not take its answer, for this long is dropped.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What every connection needs.

@@ -29,9 +29,9 @@ fn the_daemon_line_has_heartbeats_format() {
     assert_eq!(line("text").heartbeat(), format!("{stamp} alpha heartbeat: [18]: info: text"));
     let warn = Line { level: Level::Warn, ..line("text") };
     assert!(warn.heartbeat().ends_with("[18]: WARN: text"));
-    let shown = super::terminal::spell(&warn, false);
+    let shown = super::stdout::human(&warn, false);
     assert_eq!(shown, format!("{:02}:{:02}:{:02}  WARN: text\n", time.hour, time.minute, time.second));
-    assert_eq!(super::journal::spell(&warn), "<4>text\n");
+    assert_eq!(super::stdout::journal(&warn), "<4>text\n");
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
 fn what_is_there_already_is_not_written_again() {
     let disk = Model::new(&lived(1234), Trouble::Nothing);
     assert_eq!(run(&disk, 1000, 1234), Ok(vec![]));
-    assert_eq!(run(&disk, 900, 1000), Ok(vec![]), "numbers only grow, whoever is late");
+    assert_eq!(run(&disk, 900, 1000), Ok(vec![]), "numbers only grow, also when a writer is late");
     assert_eq!(disk.content(), lived(1234));
 }
 
