@@ -31,6 +31,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 const ANSWERS: (usize, Duration) = (800, Duration::from_secs(60));
 /// Parts of the history are asked for by numbers from here on: a version that has none answers no such question.
 const HISTORY: u16 = 0x8000;
+/// The part that holds the wall clock, in milliseconds since 1970.
+const CLOCK: u16 = HISTORY - 1;
 /// Histories that are being told; a further question about an older one gets the present one.
 const TELLING: usize = 4;
 /// Answers that wait for whoever asked.
@@ -75,6 +77,9 @@ impl Comparing {
     /// Something from the hands of another node; heart has authenticated it.
     pub fn heard(&self, from: NodeName, body: Body) {
         match body {
+            Body::AskLines { number, part: CLOCK } if self.may_answer() => {
+                self.say(from, Body::Lines { number, part: CLOCK, parts: 1, text: wall_ms().to_string() });
+            }
             Body::AskLines { number, part } if self.may_answer() => {
                 let told = part.checked_sub(HISTORY).map_or_else(
                     || Some((self.parts.len(), self.parts.get(usize::from(part))?.clone())),
@@ -107,6 +112,15 @@ impl Comparing {
     fn say(&self, to: NodeName, body: Body) {
         // Heart that is gone is noticed elsewhere.
         let _ = self.to_heart.send(ToHeart::Lines { to, body });
+    }
+
+    pub fn others(&self) -> &[NodeName] {
+        &self.others
+    }
+
+    /// The wall clock of that node, if it answers.
+    pub async fn clock(&self, node: &NodeName) -> Option<u64> {
+        self.part(node, RandomState::new().hash_one(0_u8), CLOCK).await.ok()?.1.parse().ok()
     }
 
     /// Asks every other node, one after the other.

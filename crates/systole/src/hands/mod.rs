@@ -13,6 +13,7 @@ pub mod network;
 pub mod page;
 
 mod asks;
+mod clocks;
 pub mod comparing;
 pub mod decisions;
 pub mod drill;
@@ -148,6 +149,7 @@ async fn live<W: Work>(
             let shutdown = tokio::spawn(shutdown::hand_over(asker.clone()));
             tokio::spawn(drill::put_right(begin.run_dir.clone(), asker.clone(), reporter.clone()));
             tokio::spawn(page::serve(page::Serving::of(&begin), reporter.clone()));
+            tokio::spawn(clocks::watch(Arc::clone(&inbox.comparing), reporter.clone()));
             edited::begin(&begin, &reporter);
             let control =
                 tokio::spawn(control::serve(begin.run_dir.clone(), asker, known, reporter, beside(&begin, &inbox)));

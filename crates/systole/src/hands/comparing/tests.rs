@@ -43,6 +43,23 @@ fn carry(
     });
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
+    let ((alpha, of_alpha), (beta, mut of_beta)) = (side("alpha", 1), side("beta", 1));
+    carry(of_alpha, "alpha", &beta, |_| true);
+    let (reporter, mut reports) = mpsc::unbounded_channel();
+    tokio::spawn(crate::hands::clocks::watch(Arc::clone(&alpha), reporter));
+    for (off, expected) in [(3_600_000, "the clock of beta is 1 h ahead of ours"), (0, "Mended")] {
+        let Some(ToHeart::Lines { mut body, .. }) = of_beta.recv().await else { panic!("no answer") };
+        if let Body::Lines { text, .. } = &mut body {
+            *text = (text.parse::<u64>().unwrap() + off).to_string();
+        }
+        alpha.heard(NodeName::new("beta").unwrap(), body);
+        let said = format!("{:?}", reports.recv().await);
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
 fn lines(told: Option<&Told>) -> usize {
     match told {
         Some(Told::Lines(lines)) => lines.len(),
