@@ -1,4 +1,4 @@
-//! Who holds the service address, when: kernel events of every machine, on one clock.
+//! Which machine holds the service address, when: kernel events of every machine, on one clock.
 //! Not here: what the client sees of it.
 
 use crate::instrument;

@@ -106,7 +106,7 @@ impl Namespace {
         Process::start(&self.stop, self.command(words), log)
     }
 
-    /// Path of one namespace, for whoever wants to enter it.
+    /// Path of one namespace, by which it can be entered.
     pub fn path(&self, kind: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/ns/{kind}", self.pid))
     }

@@ -33,7 +33,7 @@ pub struct NullModem {
 struct State {
     cut: AtomicBool,
     stalled: AtomicBool,
-    /// One byte in so many is damaged; 0 is none.
+    /// One byte in this many is damaged; 0 is none.
     noise: AtomicU32,
     taken: AtomicU64,
     carried: AtomicU64,

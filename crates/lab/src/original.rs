@@ -17,7 +17,7 @@ const LOG: &str = "/var/log/ha-log";
 const PACKAGES: &[&str] = &["heartbeat", "resource-agents", "cluster-glue"];
 const OWNED: &[&str] = &["/etc/ha.d", "/etc/heartbeat", "/etc/init.d/heartbeat", "/var/lib/heartbeat"];
 
-/// What it prints about itself at every start, whoever its peer is: the machine's limits, and its own first steps.
+/// What it prints about itself at every start, beside any peer: the machine's limits, and its own first steps.
 const ABOUT_ITSELF: &[&str] = &[
     "Core dumps could be lost if multiple dumps occur",
     "Consider setting non-default value in /proc/sys/kernel/core_pattern",

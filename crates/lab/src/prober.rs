@@ -103,7 +103,7 @@ impl Shared {
         while !self.ending.load(Ordering::SeqCst) {
             let now = Instant::now();
             if now >= next {
-                // After a delay of our own: no burst to catch up. Who is too late each time would otherwise never rest, and with
+                // After a delay of our own: no burst to catch up. A thread that is always late would otherwise never rest, and with
                 // its priority nobody else would run.
                 next = if now - next < period { next + period } else { now + period };
                 match ask(target) {

@@ -100,7 +100,7 @@ impl Stop {
     }
 
     /// Looks at `condition` again and again until it gives something, at most `limit`. A look may start programs: it gets a
-    /// fifth of a processor at most, so that whoever waits leaves the rest to what he waits for.
+    /// fifth of a processor at most, and leaves the rest to the work that is waited for.
     ///
     /// # Errors
     /// [`Interrupted`], or what `condition` fails with.

@@ -78,7 +78,7 @@ impl Stranger {
     }
 }
 
-/// Listens on port 694 in some network, beside whoever else does. Ends when dropped.
+/// Listens on port 694 in some network, beside any other listener. Ends when dropped.
 #[derive(Debug)]
 pub struct Ear {
     shared: Arc<Shared>,

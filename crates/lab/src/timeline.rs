@@ -88,7 +88,7 @@ impl Timeline {
         self.answers.iter().filter(|a| a.done > from && a.done <= until && a.who.is_none()).count()
     }
 
-    /// Who gave the newest good page.
+    /// The machine that gave the newest good page.
     pub fn newest(&self) -> Option<&str> {
         self.good().next_back().map(|(_, who)| who)
     }

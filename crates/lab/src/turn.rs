@@ -10,7 +10,7 @@ const WATCHED: Duration = Duration::from_millis(400);
 /// Per cent of the processors' time that may be in use when one more begins.
 const BUSY: u64 = 75;
 
-/// So many live on each processor at most, however little they compute; and so many of those that measure.
+/// The most tests on one processor, however little they compute; and the most that measure.
 const EACH: usize = 6;
 const EACH_QUIET: usize = 2;
 
@@ -168,7 +168,7 @@ mod tests {
                 scope.spawn(move || {
                     let kind = [Kind::Shared, Kind::Alone, Kind::Quiet, Kind::Shared][number % 4];
                     let _turn = Turn::of(kind);
-                    // Who has one is not kept from a second by somebody who waits to be alone.
+                    // A test that has a turn gets a second one, even while another test waits to be alone.
                     let _second = Turn::take();
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);
                     for _ in 0..5 {

@@ -70,7 +70,7 @@ impl Port {
         self.powered.load(Ordering::SeqCst)
     }
 
-    /// Whoever has it open and listens to the signal sees a hang-up; the port is there again at once.
+    /// A program that has it open and listens to the signal sees a hang-up; the port is there again at once.
     pub(super) fn lose_carrier(&self) {
         let mut line = self.line.lock().unwrap_or_else(PoisonError::into_inner);
         // Both have worked before, on this very line.

@@ -52,7 +52,7 @@ pub struct Scenario {
     needs: Needs,
     /// Seconds that one run takes, about, for the estimate.
     seconds: u64,
-    /// So many more at the tutorial's timings.
+    /// Further seconds at the tutorial's timings.
     tutorial_seconds: u64,
 }
 
@@ -94,7 +94,7 @@ const NO_BEATS: Needs = Needs { from: Profile::Default, ..PLAIN };
 /// Where Apache is watched, it is so too where it is warm.
 const SERVICE: Needs = Needs { daemon_alone: true, ..NO_BEATS };
 const HOME: Needs = Needs { failback: true, from: Profile::Fast, ..PLAIN };
-/// Who holds together at these timings does so at slower ones.
+/// A pair that holds together at these timings does so at slower ones.
 const BUSY: Needs = Needs { from: Profile::Default, ..DAEMON };
 
 const fn crowd(more_addresses: usize) -> Needs {

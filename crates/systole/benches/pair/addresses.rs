@@ -65,7 +65,7 @@ fn run(pair: &mut Room, count: u32) -> Result<(f64, f64)> {
     Ok((clock::seconds(first_ns, last_ns), clock::seconds(started_ns, last_ns)))
 }
 
-/// One entry of so many addresses.
+/// One entry of `count` addresses.
 fn haresources(count: u32) -> String {
     let mut text = "alpha".to_owned();
     for number in 0..count {

@@ -13,7 +13,7 @@ use systole_sys::wait::monotonic_ns;
 const PERIOD_NS: u64 = 10_000_000;
 const SPAN: Duration = Duration::from_secs(30);
 const ROUNDS: usize = 3;
-/// So many beats show the grid: at the beginning of a quiet part, or at its end for what follows.
+/// This many beats show the grid: at the beginning of a quiet part, or at its end for what follows.
 const LEARNT: usize = 200;
 const RESOURCES: usize = 100;
 /// A script as they come: a shell that starts a program and remembers.

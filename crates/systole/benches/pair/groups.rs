@@ -17,7 +17,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     for (count, share_bar, last_bar) in [(300, Bar::None, Bar::None), (1000, Bar::Median(5.0), Bar::Median(0.5))] {
         let mut pair = Room::new(stop, FAST, &haresources(count), false)?;
-        // A beat that tells of so many groups would hold a serial line for seconds.
+        // A beat that tells of this many groups would hold a serial line for seconds.
         let files = format!("{FAST}udpport 694\nbcast eth0\nauto_failback off\nnode alpha beta\n");
         pair.at(Side::Alpha).node.write("ha.cf", &files, 0o644)?;
         pair.at(Side::Beta).node.write("ha.cf", &files, 0o644)?;

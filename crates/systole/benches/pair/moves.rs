@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Side, Stop};
 
-/// After a start whoever lives on a medium is given two beats to speak, and nothing is taken before.
+/// After a start a living peer is given two beats to speak, and nothing is taken before.
 const SETTLED: Duration = Duration::from_secs(4);
 
 /// Causes a move away from the owner; gives the moment before.

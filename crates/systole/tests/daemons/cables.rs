@@ -103,7 +103,7 @@ fn an_ethernet_cable_from_machine_to_machine_tells_the_same() {
     nothing_follows(&pair, from);
     cable.pull(false).unwrap();
     pair.wait("beats on it", |pair| Ok(pair.alpha.link_up("beta", "eth1") && pair.beta.link_up("alpha", "eth1")));
-    // Whoever lives on a cable that was just plugged in is given the time to speak.
+    // A peer on a cable that was just plugged in is given the time to speak.
     nothing_follows(&pair, Instant::now());
     at_once(&mut pair);
 }

@@ -12,7 +12,7 @@ use systole_lab::Turn;
 
 /// From one to the next. In between everything is mended, and the pair has time to know it.
 const PERIOD: Duration = Duration::from_secs(13);
-/// A misfortune lasts between one second and so many.
+/// A misfortune lasts between one second and this many.
 const LONGEST: u64 = 8;
 /// Pages that come later than that after another are counted as missing meanwhile.
 const HITCH: Duration = Duration::from_millis(100);

@@ -30,7 +30,7 @@ fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
         pair.wait(&format!("the daemon to hear {command}"), |pair| Ok(asked(pair) > before));
         begun.into_iter().for_each(|begun| drop(begun.signal(Signal::KILL)));
         if matches!(command, "reload" | "restart") {
-            // Where no unit does it, whoever gave the command starts the next daemon.
+            // Where no unit does it, the operator starts the next daemon.
             let ended = pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap();
             assert!(ended.is_some(), "{command}\n{}", pair.logs());
             pair.alpha.start();

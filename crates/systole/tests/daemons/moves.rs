@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{Download, Prober, Turn};
 
 const SIZE: usize = 10_000_000;
-/// Who loses the first packet of a connection waits a second for the next.
+/// A client that loses the first packet of a connection waits a second for the next.
 const LOST: Duration = Duration::from_secs(1);
 
 /// One group has an address of either family.

@@ -75,7 +75,7 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
     assert!(pair.prober.look(|seen| seen.first(from, "beta")).is_some(), "beta never served");
     pair.settled("alpha");
 
-    // Whoever reads along goes away in the middle.
+    // The reader of its output goes away in the middle.
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let from = Instant::now();
     pair.alpha.node.sh("systole drill --yes | head -n 4").unwrap();

@@ -7,7 +7,7 @@ use systole_lab::Turn;
 
 /// Two machines that answer for one address, once they hear each other again.
 const TWO: Duration = Duration::from_millis(300);
-/// So long the Apache of the loser does not end.
+/// How long the loser's Apache takes to end.
 const STUCK: Duration = Duration::from_secs(5);
 
 /// What runs on a machine, Apache apart.

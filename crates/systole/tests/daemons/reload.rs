@@ -25,7 +25,7 @@ fn keys_are_changed_while_both_nodes_beat_on() {
             assert!(member.systole(&["status"]).out.contains(proves), "{said:?}");
         }
     }
-    // Whoever could read the keys has them, so they are not taken.
+    // Keys that others could read are not taken.
     write(&pair.alpha.node, "authkeys", &format!("auth 2\n{new}"), 0o644);
     let said = pair.alpha.systole(&["reload"]);
     assert!(said.code() == Some(1) && said.err.contains("authkeys"), "{said:?}");

@@ -173,7 +173,7 @@ fn who_answers_for_everybody_is_named_and_keeps_nobody_from_taking_over() {
     let mut pair = pair("on", HARESOURCES);
     let gamma = third(&pair);
     let mac = mac_of(&gamma);
-    // As a router with proxy ARP does: it answers whoever asks, for whatever.
+    // As a router with proxy ARP does: it answers every question.
     let _proxy = Helper::start(
         gamma.pid().unwrap(),
         || (prober(), Announcer::open("eth0").unwrap()),

@@ -169,7 +169,7 @@ fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_k
         println!("killed with its successors on {who}: longest gap {gap:?}");
         assert!(gap < long, "{gap:?}\n{}", pair.logs());
     }
-    // It has failed on both by now; whoever is left is good enough.
+    // It has failed on both by now; the remaining node is good enough.
     let who = pair.holders.now().unwrap().remove(0);
     let (holder, left) = if who == "alpha" { (&mut pair.alpha, "beta") } else { (&mut pair.beta, "alpha") };
     let cut = holder.power_cut();

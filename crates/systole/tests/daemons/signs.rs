@@ -13,7 +13,7 @@ fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
         write(&member.node, "ha.cf", &slow, 0o644);
     }
     pair.up();
-    // Who has had carrier for less than deadtime may be the isolated one, and takes nothing because of silence.
+    // A node that has had carrier for less than deadtime may be the isolated one, and takes nothing because of silence.
     std::thread::sleep(Duration::from_secs(20));
     // First heart alone, then hands too, then the address: what a reset leaves is a machine without any of them.
     let from = Instant::now();

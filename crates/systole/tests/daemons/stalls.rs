@@ -80,7 +80,7 @@ fn a_thousand_random_stops() {
 /// Both nodes have said, started and opened everything they will after so much of a long run.
 const WARM: Duration = Duration::from_secs(300);
 
-/// Four busy processes for each of two nodes, so many that every core has several, for so long: nothing moves, nothing
+/// Four busy processes for each of two nodes, several on every core: nothing moves, nothing
 /// grows. `STARVED_EATERS=0` where something else keeps the cores as busy.
 fn starved_for(mut pair: Pair, span: Duration) {
     pair.up();

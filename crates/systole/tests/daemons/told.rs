@@ -90,7 +90,7 @@ fn a_shop_that_fails_everywhere_is_one_message_and_another_one_when_it_is_back()
     [&pair.alpha, &pair.beta].into_iter().for_each(spoil);
     signal(&pair.alpha.apache(), Signal::KILL);
     told(&pair, "shop is down: ");
-    // Time for three more tries on either machine, and for whoever leaves it to the other one.
+    // Time for three more tries on either machine, and for a node that leaves it to the other one.
     std::thread::sleep(Duration::from_secs(35));
     assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
     [&pair.alpha, &pair.beta].into_iter().for_each(mend);

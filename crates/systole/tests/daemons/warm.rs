@@ -129,7 +129,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
         let text = std::fs::read_to_string(&ports).unwrap();
         std::fs::write(&ports, text.replace("Listen 80\n", &format!("Listen {ADDRESS}:80\n"))).unwrap();
     }
-    // Of two that begin at once whoever comes first takes it, and it goes home to nobody who could not start it before.
+    // Of two that begin at once the quicker one takes it, and it goes home to nobody who could not start it before.
     pair.alpha.start();
     pair.settled("alpha");
     pair.beta.start();

@@ -46,7 +46,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     assert_eq!(names(&taken), [&way[..], &work[..]].concat(), "{taken:#}");
     assert_eq!((&taken["from"], &taken["outcome"]), (&"alpha".into(), &"done".into()), "{taken:#}");
 
-    // The sum of it is what a browser saw, but for the beat that was not due yet and the rhythm of the browser.
+    // The sum of it is what a browser saw, except for the beat that was not due yet and the rhythm of the browser.
     assert!(at(&taken, "verdict") >= DEADTIME.as_secs_f64() * 1000.0, "{taken:#}");
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
@@ -63,7 +63,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let unknown = pair.beta.systole(&["why", "web"]);
     assert!(unknown.code() == Some(1) && unknown.err.contains(KEY), "{}", unknown.err);
 
-    // Whoever runs the resources may die; the story stays.
+    // Hands may die; the story stays.
     let hands = pair.beta.hands();
     kill(hands[0]);
     pair.wait("new hands", |pair| Ok(pair.beta.hands().first().is_some_and(|new| *new != hands[0])));

@@ -10,9 +10,9 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::Side;
 
-/// So long a link is away: longer than any deadtime here with the takeover after it.
+/// How long a link is away: longer than any deadtime here with the takeover after it.
 const AWAY: Duration = Duration::from_secs(15);
-/// So long is watched after a healing, at least: some let go of everything only seconds later, and for half a minute.
+/// The shortest watch after a healing: some products let go of everything only seconds later, and for half a minute.
 const BACK: Duration = Duration::from_secs(20);
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -11,7 +11,7 @@ use systole_lab::Side;
 /// Bytes of one beat on the serial line, about: the noise is set so that it hits as many beats as the switch loses.
 const BEAT: f64 = 250.0;
 
-/// At least sixty beats of whoever beats slowest; hundreds at the default.
+/// At least sixty beats of the slowest product; hundreds at the default.
 fn span(room: &Room, form: Form) -> Duration {
     Duration::from_secs(match (form, room.setup.profile) {
         (Form::Short, _) => 20,

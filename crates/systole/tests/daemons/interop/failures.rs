@@ -6,7 +6,7 @@ use super::pair::{DEADTIME, Kinds, Pair, pair};
 use std::time::Instant;
 use systole_lab::Node;
 
-/// What the original says when a peer is gone or comes back, whoever that was.
+/// What the original says when a peer of either kind is gone or comes back.
 pub const CUT: &[&str] = &[
     "node alpha: is dead",
     "node beta: is dead",
@@ -32,7 +32,7 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     pair.alpha.power_cut();
     pair.page("beta", from);
     if kinds.1 == Kind::Ours {
-        // The null-modem tells of it, whoever has died.
+        // The null-modem tells of it, whichever daemon ran there.
         let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
         println!("power cut to page: {outage:?}");
         assert!(outage < DEADTIME / 2, "{outage:?}\n{}", pair.logs());

@@ -86,7 +86,7 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
     }
 }
 
-/// What the original says when a peer has left as it should, whoever that was.
+/// What the original says when a peer of either kind has left in good order.
 pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
 fn handed_over(pair: &mut Pair) {

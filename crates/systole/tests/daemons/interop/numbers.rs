@@ -42,7 +42,7 @@ pub fn losses(kinds: Kinds) {
     pair.done(&["lost packet(s) for"]);
 }
 
-/// A serial line has room for six beats a second; nothing may be lost on it for want of room.
+/// A serial line has room for six beats a second; it must never overflow.
 pub fn serial_alone(kinds: Kinds) {
     join(kinds, &Files { media: "serial /dev/ttyS0\n", ..Files::default() }, &["/dev/ttyS0"]);
 }
