@@ -3,7 +3,7 @@
 
 use crate::network::Medium;
 use crate::world::World;
-use systole_core::{Answer, Condition, Event, JobKind, LinkName, Output};
+use systole_core::{Answer, Condition, Event, Job, JobKind, LinkName, Output};
 
 /// Everything of a run that matters to a person, in the order of its times.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +27,8 @@ pub enum What {
     Told { node: usize, event: Event },
     /// A node answers its operator.
     Answered { node: usize, answer: Answer },
+    /// A node gives its hands a job.
+    Ordered { node: usize, job: Job },
     /// The truth about a group changed.
     Stands { group: usize, standing: Standing },
 }
@@ -104,7 +106,10 @@ impl World {
         let Some(chronicle) = &mut self.chronicle else { return };
         let what = match output {
             Output::Tell(event) => What::Told { node, event: event.clone() },
-            Output::Answer { answer, .. } => What::Answered { node, answer: answer.clone() },
+            Output::Do(job) => What::Ordered { node, job: job.clone() },
+            Output::Answer { id, answer } if id.0 < World::JUDGES_ASKS => {
+                What::Answered { node, answer: answer.clone() }
+            }
             _ => return,
         };
         chronicle.noted.push(Noted { at: self.now, what });

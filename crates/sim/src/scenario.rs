@@ -1,6 +1,8 @@
 //! Scenarios: a directory with files of a cluster, a story that is played on it, and what must come of it.
 //! Not here: the words of a story (scenario/story.rs), of what came of it (scenario/telling.rs), the comparison (tests/).
 
+mod details;
+mod files;
 mod story;
 pub(crate) mod telling;
 
@@ -15,6 +17,7 @@ use std::io;
 use std::path::Path;
 use thiserror::Error;
 
+pub use files::files;
 pub use story::{Already, Line, Story};
 
 /// A scenario that was read.
@@ -49,12 +52,12 @@ pub enum Unplayable {
 }
 
 impl Scenario {
-    /// Reads `ha.cf`, `haresources` and `story.txt`. A node whose files differ has its own: `ha.cf.NODE`, `haresources.NODE`.
+    /// Reads `story.txt` and the configuration. A node whose files differ has its own: `ha.cf.NODE`, `haresources.NODE`.
     ///
     /// # Errors
     /// What is missing or not understood.
     pub fn read(dir: &Path) -> Result<Scenario, Unplayable> {
-        let (ha_cf, haresources) = (text(dir, "ha.cf")?, text(dir, "haresources")?);
+        let (ha_cf, haresources) = files(dir)?;
         let mut plan = Plan::from_files(&ha_cf, &haresources).map_err(|why| refused("all", why))?;
         for index in 0..plan.count() {
             let name = plan.name(index).to_string();

@@ -1,5 +1,6 @@
 //! Every scenario of `scenarios/` is played and compared with what its author expected.
 //! `make bless` writes what came instead; then the difference in the repository is what a reviewer reads.
+//! `SCENARIO=WORD` plays only those with that word in their name.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fmt::Write as _;
@@ -7,24 +8,26 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use systole_sim::scenario::Scenario;
 
-/// A lower bound, which shows when scenarios get lost.
-const AT_LEAST: usize = 60;
+/// With fewer scenarios, some were lost.
+const AT_LEAST: usize = 250;
 
 #[test]
 fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
     let bless = blesses();
     let mut complaints = String::new();
-    let all = scenarios();
-    for dir in &all {
+    for dir in &scenarios() {
         let name = dir.file_name().unwrap().to_string_lossy();
         match check(dir, bless) {
             Ok(None) => {}
             Ok(Some(blessed)) => println!("{name}: {blessed}"),
-            Err(why) => writeln!(complaints, "\n== {name} ==\n{why}").unwrap(),
+            Err(why) => {
+                // At once: `cargo xtask mutants` stops at the first one.
+                println!("scenario {name} ... FAILED");
+                writeln!(complaints, "\n== {name} ==\n{why}").unwrap();
+            }
         }
     }
     assert!(complaints.is_empty(), "{complaints}\nIf that is how it should be: make bless");
-    assert!(all.len() >= AT_LEAST, "only {} scenarios", all.len());
 }
 
 #[test]
@@ -33,7 +36,7 @@ fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
     if blesses() {
         return;
     }
-    let mut compared = 0;
+    let mut complaints = String::new();
     for dir in scenarios() {
         let text = fs::read_to_string(dir.join("story.txt")).unwrap();
         if text.lines().any(|line| !line.starts_with('#') && chance.iter().any(|word| line.contains(word))) {
@@ -41,16 +44,12 @@ fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
         }
         let mut scenario = Scenario::read(&dir).unwrap();
         scenario.story.dice += 1000;
-        // While they are written anew, beside this test, nothing is there to be read.
-        let expected = match std::env::var_os("SCENARIOS") {
-            Some(_) => Scenario::read(&dir).unwrap().play().told,
-            None => fs::read_to_string(dir.join("expected.txt")).unwrap(),
-        };
-        let told = scenario.play().told;
-        assert!(told == expected, "{}\n{}", dir.display(), difference(&expected, &told));
-        compared += 1;
+        let (expected, told) = (fs::read_to_string(dir.join("expected.txt")).unwrap(), scenario.play().told);
+        if told != expected {
+            writeln!(complaints, "\n== {} ==\n{}", dir.display(), difference(&expected, &told)).unwrap();
+        }
     }
-    assert!(compared >= AT_LEAST, "only {compared}");
+    assert!(complaints.is_empty(), "{complaints}");
 }
 
 /// What is expected is being written just now.
@@ -62,6 +61,9 @@ fn scenarios() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     let entries = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
     let mut found: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
+    assert!(found.len() >= AT_LEAST, "only {} scenarios", found.len());
+    let word = std::env::var("SCENARIO").unwrap_or_default();
+    found.retain(|dir| dir.file_name().unwrap().to_string_lossy().contains(&word));
     found.sort();
     found
 }

@@ -1,5 +1,5 @@
 //! Two and three whole cores against each other, in virtual time, over links that can be cut.
-//! Not here: bytes, real hands; the full simulator with its oracle is a crate of its own.
+//! Not here: stories that a user could see (scenarios/). These tests need a made-up input, a look inside, or many seeds.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod cables;

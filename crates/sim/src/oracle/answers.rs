@@ -6,17 +6,17 @@ use crate::world::World;
 use std::collections::BTreeSet;
 use systole_core::{Answer, Ask, AskId, GroupId, Input, Which};
 
-/// Questions of the judge have numbers from here on.
-const OURS: u64 = 1 << 40;
-
 impl World {
+    /// The judge numbers its questions from here, far above those of operators.
+    pub(crate) const JUDGES_ASKS: u64 = 1 << 40;
+
     /// L10: any node that runs answers at once how things are.
     pub(crate) fn ask_status(&mut self, index: usize) {
         let node = &self.nodes[index];
         if node.old || !node.runs() {
             return;
         }
-        let id = OURS + self.oracle.statuses;
+        let id = World::JUDGES_ASKS + self.oracle.statuses;
         self.oracle.statuses += 1;
         let before = self.oracle.answered;
         self.input(index, Input::Asked { id: AskId(id), ask: Ask::Status });

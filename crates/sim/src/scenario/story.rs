@@ -1,6 +1,7 @@
 //! The words of story.txt: what a user fears, a few lines about the world, and acts.
 //! Not here: the words of acts (script/text.rs).
 
+use super::details::TOPICS;
 use crate::plan::Plan;
 use crate::script::{Ending, Misread, Step, read as read_acts};
 use crate::world::World;
@@ -17,6 +18,8 @@ pub struct Story {
     pub old: Vec<usize>,
     /// `already ada KEY`.
     pub already: Vec<Already>,
+    /// `show jobs links`.
+    pub shown: Vec<String>,
     pub acts: Vec<Step>,
     /// The acts as they are written, one each.
     pub lines: Vec<Line>,
@@ -63,6 +66,7 @@ impl Story {
             dice: 1,
             old: Vec::new(),
             already: Vec::new(),
+            shown: Vec::new(),
             acts: Vec::new(),
             lines: Vec::new(),
             ending: Ending::After { ms: 0 },
@@ -112,6 +116,21 @@ impl Story {
                     return Err("an old node is one of two, and not in legacy mode".into());
                 }
                 self.old.push(place(node, plan)?);
+            }
+            // They are in the plan already.
+            ["ha.cf" | "haresources", ..] => {}
+            ["show", ref topics @ ..] => {
+                if let Some(unknown) = topics.iter().find(|topic| !TOPICS.contains(topic)) {
+                    return Err(format!("{unknown} is none of {}", TOPICS.join(", ")));
+                }
+                self.shown.extend(topics.iter().map(|topic| (*topic).to_owned()));
+            }
+            ["no", "null-modem"] => plan.null_modem = false,
+            ["no", "neighbours"] => plan.neighbours = false,
+            ["direct"] => plan.direct = true,
+            ["learnt", span] => {
+                let ms = span.strip_suffix("ms").and_then(|ms| ms.parse().ok());
+                plan.worst_gap_ms = Some(ms.ok_or_else(|| format!("{span}: milliseconds are wanted, as 2050ms"))?);
             }
             ["bound"] => plan.bound = true,
             ["breaks", rule] => self.breaks = Some(rule.to_owned()),

@@ -2,7 +2,7 @@
 //! tenths of a second, nothing of single beats and links.
 //! Not here: what happened (chronicle.rs).
 
-use super::{Line, Scenario};
+use super::{Line, Scenario, details};
 use crate::chronicle::{Chronicle, Standing, What};
 use crate::clock::{MS, SECOND};
 use crate::oracle::Violation;
@@ -13,7 +13,7 @@ use systole_core::{Answer, Event, Refusal};
 
 /// The whole of expected.txt.
 pub(super) fn tell(scenario: &Scenario, chronicle: &Chronicle, end: u64, violation: Option<&Violation>) -> String {
-    let teller = Teller::new(&scenario.plan);
+    let teller = Teller { shown: &scenario.story.shown, ..Teller::new(&scenario.plan) };
     let mut text = String::new();
     for (at, who, what) in teller.lines(&scenario.story.lines, chronicle, end) {
         let _ = writeln!(text, "{:>8}  {who:<w$}  {what}", tenths(at), w = teller.width);
@@ -53,6 +53,7 @@ struct Teller<'a> {
     /// Short names of the groups.
     groups: Vec<String>,
     width: usize,
+    shown: &'a [String],
 }
 
 /// A line: its time, who says it (a node, `*` the story, `=` the truth), and what.
@@ -67,7 +68,7 @@ impl<'a> Teller<'a> {
         };
         let groups = plan.groups().iter().map(|g| short(&g.key)).collect();
         let width = plan.settings.iter().map(|s| s.me.as_str().len()).max().unwrap_or(0);
-        Teller { plan, groups, width }
+        Teller { plan, groups, width, shown: &[] }
     }
 
     fn lines(&self, story: &[Line], chronicle: &Chronicle, end: u64) -> Vec<Told> {
@@ -96,8 +97,10 @@ impl<'a> Teller<'a> {
                 ),
                 What::Told { node, event } => (self.name(*node), self.event(event)),
                 What::Answered { node, answer } => (self.name(*node), self.answer(answer)),
+                What::Ordered { node, .. } => (self.name(*node), None),
             };
-            lines.extend(what.map(|what| (noted.at, who, what)));
+            let more = details::lines(&noted.what, self.shown).into_iter().map(|line| self.short(&line));
+            lines.extend(what.into_iter().chain(more).map(|what| (noted.at, String::clone(&who), what)));
         }
         // Stable: what the story does comes before what follows from it.
         lines.sort_by_key(|(at, ..)| *at);

@@ -20,7 +20,7 @@ fn misfortune(world: &mut World) {
         4 if up => drop(world.ask(text, Ask::Cleanup { group: None })),
         5 if up => drop(world.ask(text, Ask::Move { group: KEY.into(), node: name("a") })),
         6 => {
-            let node = world.nodes.get_mut(&name(text)).unwrap();
+            let node = world.node(text);
             node.broken = !node.broken;
         }
         7 if up => {
@@ -51,7 +51,7 @@ fn mend(world: &mut World) {
     world.run(secs(31));
     world.partition("a", "b", false);
     for text in ["a", "b"] {
-        world.nodes.get_mut(&name(text)).unwrap().broken = false;
+        world.node(text).broken = false;
         world.carrier(text, true);
         if world.nodes[&name(text)].core.is_none() {
             world.boot(text);
@@ -60,7 +60,7 @@ fn mend(world: &mut World) {
     }
 }
 
-/// On all processors: these are most of what the tests of this crate compute. `make test` plays all seeds; whoever changes the core and
+/// On all processors: these are most of what the tests of this crate compute. `make test` plays all seeds; a developer who
 /// waits for these tests has each fourth.
 fn play(seeds: impl Iterator<Item = u64> + Send, seed: impl Fn(u64) + Sync) {
     let every = if std::env::var_os("EVERY_SEED").is_some() { 1 } else { 4 };
@@ -105,7 +105,7 @@ fn three_nodes_under_random_misfortune_never_have_two_holders() {
             assert_eq!(world.both, secs(0), "seed {seed}: two holders before {:?}", world.now);
         }
         for text in ["a", "b", "c"] {
-            world.nodes.get_mut(&name(text)).unwrap().broken = false;
+            world.node(text).broken = false;
             world.carrier(text, true);
             if world.nodes[&name(text)].core.is_none() {
                 world.boot(text);

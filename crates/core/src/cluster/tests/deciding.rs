@@ -5,7 +5,7 @@ use crate::status::Verdict;
 use crate::{Ask, Decision, Probing, Which};
 
 fn decision(world: &World, node: &str) -> Decision {
-    let core = world.nodes[&name(node)].core.as_ref().unwrap();
+    let core = world.core(node);
     core.decision(core.groups[0].settings.id).unwrap().clone()
 }
 

@@ -1,6 +1,6 @@
 //! Verdicts before deadtime, what forbids them, and questions to a suspect.
 
-use super::world::{LINKS, World, millis, name, secs};
+use super::world::{World, name, secs};
 use crate::status::Verdict;
 use crate::{Answer, Ask, Event, Failback, FastDead, Input, Observed, Probing, Timing, Wire};
 use std::time::Duration;
@@ -12,10 +12,7 @@ fn world(fastdead: FastDead, observed: Observed) -> World {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap().with_fastdead(fastdead);
     let mut world = World::with(&["a", "b"], timing, Failback::On);
     world.probe = Probing::On;
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.run(secs(120));
+    world.settle(secs(120));
     learn(&mut world, observed);
     world
 }
@@ -40,17 +37,6 @@ fn verdict(world: &mut World) -> (u64, Verdict) {
 }
 
 #[test]
-fn a_power_cut_is_answered_early_when_all_is_known() {
-    let mut world = world(FastDead::Auto, QUIET);
-    assert_eq!(verdict(&mut world), (3005, Verdict::Early));
-    let took = cut_and_wait(&mut world);
-    // The serial line brings the last beat a frame's time later, and its silence counts too.
-    assert!(took < millis(3005 + 300), "{took:?}");
-    assert_eq!(world.told("b", |e| matches!(e, Event::PeerDead { silent_ms, .. } if *silent_ms < 3350)), 1);
-    assert_eq!(world.both, secs(0));
-}
-
-#[test]
 fn deadtime_stands_where_it_is_wanted_or_too_little_is_known() {
     let learning = Observed { worst_ms: 2050, for_s: DAY - 1 };
     let stalls = Observed { worst_ms: 7000, for_s: DAY };
@@ -64,47 +50,6 @@ fn deadtime_stands_where_it_is_wanted_or_too_little_is_known() {
         assert_eq!(verdict(&mut world), (10_000, expected));
         let took = cut_and_wait(&mut world);
         assert!(took > secs(7), "{expected:?} {took:?}");
-    }
-}
-
-#[test]
-fn with_one_link_deadtime_stands() {
-    let mut world = world(FastDead::Auto, QUIET);
-    world.beatless = None;
-    for (from, to) in [("a", "b"), ("b", "a")] {
-        world.cut.insert((name(from), name(to), LINKS[1]));
-    }
-    world.run(secs(15));
-    assert_eq!(verdict(&mut world).1, Verdict::OneLink);
-    let took = cut_and_wait(&mut world);
-    assert!(took > secs(7), "{took:?}");
-}
-
-#[test]
-fn while_a_machine_answers_for_the_address_no_verdict_is_early() {
-    let mut world = world(FastDead::Auto, QUIET);
-    let alive = Wire::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0a".into(), serves: Some(true) };
-    world.wire = Some(alive);
-    world.power_cut("a");
-    world.run(secs(7));
-    assert_eq!(world.told("b", |e| matches!(e, Event::PeerDead { .. })), 0, "its daemon is silent, the machine is not");
-    world.run(secs(4));
-    assert_eq!(world.told("b", |e| matches!(e, Event::PeerDead { .. })), 1, "but it never takes longer than deadtime");
-    assert!(!world.serves("b"));
-}
-
-#[test]
-fn where_the_wire_is_not_asked_deadtime_stands() {
-    for probe in [Probing::Off, Probing::Warn] {
-        let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-        let mut world = World::with(&["a", "b"], timing, Failback::On);
-        world.probe = probe;
-        world.boot("a");
-        world.boot("b");
-        world.run(secs(120));
-        learn(&mut world, QUIET);
-        let took = cut_and_wait(&mut world);
-        assert!(took > secs(7), "{probe:?} {took:?}");
     }
 }
 
@@ -143,15 +88,4 @@ fn a_dead_node_is_asked_no_more_than_a_serial_line_holds() {
     world.until(secs(30), "b serves", |w| w.serves("b"));
     let said = world.said("b").len() - before;
     assert!((40..140).contains(&said), "{said}");
-}
-
-/// Its silence on the way here was a verdict after its questions had been lost on the way there.
-#[test]
-fn of_a_peer_that_does_not_hear_this_node_deadtime_stands() {
-    let mut world = world(FastDead::Auto, QUIET);
-    for link in LINKS {
-        world.cut.insert((name("b"), name("a"), link));
-    }
-    world.run(secs(14));
-    assert_eq!(verdict(&mut world), (10_000, Verdict::Deaf));
 }

@@ -1,6 +1,6 @@
 //! A core that is made to do wrong: the guard holds it back, and the cluster goes on.
 
-use super::world::{World, name, secs};
+use super::world::{World, secs};
 use crate::group::Step;
 use crate::output::Assertion;
 use crate::{ClaimState, Event, Input, JobKind, Output};
@@ -9,7 +9,7 @@ use crate::{ClaimState, Event, Input, JobKind, Output};
 fn a_start_against_a_living_holder_is_not_given_out() {
     let mut world = World::settled(&["a", "b"]);
     let now = world.now;
-    let core = world.nodes.get_mut(&name("b")).unwrap().core.as_mut().unwrap();
+    let core = world.node("b").core.as_mut().unwrap();
     let epoch = core.groups[0].epochs.known;
     core.groups[0].epochs.known += 1;
     core.groups[0].state = crate::group::State::Held(crate::group::Hold::default());
@@ -40,7 +40,7 @@ fn a_start_against_a_living_holder_is_not_given_out() {
 fn a_message_under_a_number_of_before_is_not_sent() {
     let mut world = World::settled(&["a", "b"]);
     let now = world.now;
-    let core = world.nodes.get_mut(&name("b")).unwrap().core.as_mut().unwrap();
+    let core = world.node("b").core.as_mut().unwrap();
     core.voice.said.0 -= 1;
     core.say_status();
     core.handle(now, Input::Tick);

@@ -1,9 +1,8 @@
 //! The end of a node: goodbyes and the beats before them, and what is said when something is left.
 
 use super::overtaken::forged;
-use super::world::{KEY, LINKS, World, millis, name, secs};
-use crate::output::GroupChange;
-use crate::{Ask, ClaimState, Event, Input, Which};
+use super::world::{LINKS, World, millis, name, secs};
+use crate::{Ask, ClaimState, Event, Input};
 
 /// By the LAN come the goodbyes, by the slower serial line the beat that they need: a takeover of a dead time for nothing.
 #[test]
@@ -23,9 +22,9 @@ fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
 #[test]
 fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
     let mut world = World::settled(&["a", "b"]);
-    let a = world.nodes[&name("a")].core.as_ref().unwrap();
+    let a = world.core("a");
     let (from, generation, number) = (a.settings.me.clone(), Some(a.life.identity.generation), a.voice.said.0);
-    let b = world.nodes[&name("b")].core.as_ref().unwrap();
+    let b = world.core("b");
     let mut beat = b.peers[&name("a")].life.beat.as_deref().unwrap().clone();
     beat.leaving = true;
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Idle);
@@ -43,14 +42,14 @@ fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
         world.input("b", Input::Heard { link: crate::LinkName(LINKS[0].into()), message });
     }
     assert_eq!(world.told("b", |e| matches!(e, Event::PeerLeft { .. })), 1);
-    assert_eq!(world.nodes[&name("b")].core.as_ref().unwrap().groups[0].epochs.heard, 9, "the last one came too late");
+    assert_eq!(world.core("b").groups[0].epochs.heard, 9, "the last one came too late");
 }
 
 #[test]
 fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     let mut world = World::settled(&["a", "b"]);
     // The goodbye of a node that has let nothing go; what follows is that it goes on.
-    let a = world.nodes[&name("a")].core.as_ref().unwrap();
+    let a = world.core("a");
     let (from, generation) = (a.settings.me.clone(), Some(a.life.identity.generation));
     let sequence = Some(crate::Sequence(a.voice.said.0 + 1));
     let body = crate::Body::ShutDone;
@@ -59,36 +58,6 @@ fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     world.run(secs(60));
     assert!(world.serves("a"));
     assert_eq!(world.told("b", |e| matches!(e, Event::PeerLeft { .. })), 0);
-}
-
-#[test]
-fn a_shutdown_after_a_failed_stop_says_what_is_left_and_nobody_starts_it() {
-    let mut world = World::settled(&["a", "b"]);
-    world.nodes.get_mut(&name("a")).unwrap().stuck = true;
-    world.ask("a", Ask::Shutdown);
-    world.until(secs(2), "a ends", |w| w.nodes[&name("a")].core.is_none());
-    let told = |w: &World, event: &Event| w.told("a", |e| e == event);
-    assert_eq!(told(&world, &Event::ShutdownIncomplete { left: vec![KEY.into()] }), 1);
-    assert_eq!(told(&world, &Event::ShutdownDone), 0);
-    world.run(secs(60));
-    assert_eq!(world.here("b"), ClaimState::Want);
-    assert_eq!(world.nodes[&name("b")].starts, 0);
-}
-
-#[test]
-fn a_stop_that_hands_repeats_keeps_its_reason() {
-    let mut world = World::settled(&["a", "b"]);
-    world.ask("a", Ask::Standby { which: crate::Which::All });
-    assert_eq!(world.here("a"), ClaimState::Stopping);
-    world.input("a", Input::HandsDown);
-    let found = vec![(crate::GroupId::of_key(KEY), crate::Condition::Partial)];
-    world.input("a", Input::HandsUp { found });
-    let released = |e: &Event| match e {
-        Event::Group { change: GroupChange::Releasing, why, .. } => why == "asked for by the operator, to b",
-        _ => false,
-    };
-    assert_eq!(world.told("a", released), 2);
-    world.until(secs(2), "b serves", |w| w.serves("b"));
 }
 
 /// Where the wire is not asked nobody else would say that somebody is there.
@@ -123,7 +92,7 @@ fn a_sleeper_that_wakes_only_to_leave_is_announced_over() {
     world.power_cut("a");
     world.until(secs(15), "b serves", |w| w.serves("b"));
     let before = world.announced;
-    let b = world.nodes[&name("b")].core.as_ref().unwrap();
+    let b = world.core("b");
     let peer = &b.peers[&name("a")];
     let (generation, number) = (peer.life.generation, peer.life.series.last().0);
     let mut beat = peer.life.beat.as_deref().unwrap().clone();
@@ -157,7 +126,7 @@ fn a_group_does_not_go_home_before_all_that_waited_is_heard() {
     world.power_cut("a");
     world.until(secs(15), "b serves", |w| w.serves("b"));
     world.boot("a");
-    let seen = |w: &World| w.nodes[&name("b")].core.as_ref().unwrap().groups[0].others.home_fit_since.is_some();
+    let seen = |w: &World| w.core("b").groups[0].others.home_fit_since.is_some();
     world.until(secs(5), "b sees that its home is there", seen);
     world.run(secs(9));
     let stops = world.nodes[&name("b")].stops;
@@ -185,36 +154,4 @@ fn a_sleeper_that_lets_go_during_the_start_is_announced_over_at_once() {
     world.until(millis(25), "b announces it", |w| w.announced == 1);
     world.run(secs(1));
     assert!(world.serves("b") && world.announced == 1);
-}
-
-/// It had not heard it itself.
-#[test]
-fn a_sleeper_from_before_this_node_was_started_is_announced_over() {
-    let mut world = World::settled(&["a", "b"]);
-    world.stop_process("a", secs(90));
-    world.input("a", Input::Lapsed);
-    world.power_cut("b");
-    world.boot("b");
-    world.until(secs(75), "b has it", |w| w.here("b") == ClaimState::Running);
-    let before = world.announced;
-    world.run(secs(35));
-    assert!(world.serves("b"));
-    assert_eq!(world.announced, before + 1);
-}
-
-/// Its node was killed and started again, and what it says in its new life is not believed yet: it did not hear that it was heard, and
-/// what the other one gave to its former life ran nowhere for a whole dead time.
-#[test]
-fn who_begins_another_life_is_given_nothing_before_it_is_heard() {
-    for ask in [Ask::Shutdown, Ask::Standby { which: Which::All }] {
-        let mut world = World::settled(&["a", "b"]);
-        world.kill("b", None);
-        world.run(millis(50));
-        world.boot("b");
-        world.run(millis(500));
-        let before = world.nobody;
-        world.ask("a", ask.clone());
-        world.until(secs(5), "b serves", |w| w.holders() == ["b"]);
-        assert!(world.nobody - before < millis(200), "{ask:?}: {:?}", world.nobody - before);
-    }
 }

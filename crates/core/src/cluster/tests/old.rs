@@ -289,7 +289,7 @@ fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
     b.input(Input::HandsDown);
     b.input(Input::HandsUp { found: vec![(GroupId::of_key(MINE), crate::Condition::Partial)] });
     let later = b.core.clock.now + secs(5);
-    // The first one asks whoever is late, and looks again at once.
+    // The first one asks the late peer, and looks again at once.
     b.core.handle(later, Input::Tick);
     b.core.handle(later, Input::Tick);
     assert!(!b.core.life.has_ended() && b.core.clock.alarm() > later);

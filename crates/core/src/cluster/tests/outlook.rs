@@ -2,15 +2,12 @@
 
 use super::world::{LINKS, World, name, secs};
 use crate::output::GroupChange;
-use crate::{Answer, Ask, Event, Failback, Probing, Timing};
+use crate::{Event, Probing};
 
 fn world(outside: bool) -> World {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.outside) = (Probing::On, outside);
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.run(secs(121));
+    world.settle(secs(121));
     world
 }
 
@@ -25,29 +22,6 @@ const BOTH: [(&str, &str); 2] = [("a", "b"), ("b", "a")];
 
 fn moves(world: &World) -> usize {
     world.told("a", |e| matches!(e, Event::Group { change: GroupChange::Releasing, why, .. } if why.contains("no neighbour on its network")))
-}
-
-#[test]
-fn a_group_leaves_whom_nobody_answers_for_whom_somebody_does_and_goes_home_once_that_is_over() {
-    let mut world = world(true);
-    lose_network(&mut world, &BOTH);
-    for silent in [&mut world.unrouted, &mut world.unseen] {
-        silent.insert(name("a"));
-    }
-    let took = world.until(secs(10), "b serves", |w| w.serves("b"));
-    assert!(took > secs(5), "{took:?}");
-    world.run(secs(600));
-    assert!(world.serves("b"), "its home is still cut off");
-    assert_eq!((moves(&world), world.both), (1, secs(0)));
-    (world.unrouted, world.unseen) = Default::default();
-    world.cut.clear();
-    world.until(secs(60), "a serves", |w| w.serves("a"));
-    // The same again is borne for no longer than the first time.
-    lose_network(&mut world, &BOTH);
-    for silent in [&mut world.unrouted, &mut world.unseen] {
-        silent.insert(name("a"));
-    }
-    world.until(secs(10), "b serves again", |w| w.serves("b"));
 }
 
 #[test]
@@ -66,8 +40,7 @@ fn nothing_moves_for_any_other_silence() {
             world.unseen.extend(unseen.iter().map(|n| name(n)));
             world.run(secs(300));
             assert!(world.serves("a") && moves(&world) == 0, "{what}, {directions:?}");
-            let id = world.ask("a", Ask::Status);
-            let Some(Answer::Status(status)) = world.answer("a", id) else { panic!("no status") };
+            let status = world.status("a");
             let apart = status.nodes.iter().find_map(|node| node.apart.clone()).unwrap();
             // A router that answers neither counts for nothing.
             let silent = if unrouted.len() == 2 { unseen } else { unrouted };
@@ -86,7 +59,7 @@ fn a_neighbour_that_sleeps_counts_for_nothing_beside_a_router() {
     assert!(world.serves("a"));
 }
 
-/// Clients beyond the router are lost, whoever else is there.
+/// Clients beyond the router are lost, even if a neighbour answers.
 #[test]
 fn who_is_not_answered_by_the_router_is_not_helped_by_a_neighbour() {
     let mut world = world(true);

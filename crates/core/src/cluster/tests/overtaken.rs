@@ -8,7 +8,7 @@ use crate::{
 
 /// A beat of `from` as it was heard last by `to`, with another number and, if wanted, another claim.
 pub fn forged(world: &World, to: &str, from: &str, ahead: u64, claim: Option<(ClaimState, u64)>) -> Message {
-    let peer = &world.nodes[&name(to)].core.as_ref().unwrap().peers[&name(from)];
+    let peer = &world.core(to).peers[&name(from)];
     let mut beat = peer.life.beat.as_deref().unwrap().clone();
     if let Some((state, epoch)) = claim {
         let group = GroupId::of_key(KEY);
@@ -73,20 +73,20 @@ fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again
 /// Nobody heard it any more.
 #[test]
 fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
-    // Its numbers are below those of before, or above them.
+    // Its numbers are below its earlier ones, or above them.
     for (chance, life) in [(0, 102), (1 << 20, 101)] {
         let mut world = World::settled(&["a", "b"]);
         world.ask("b", Ask::Shutdown);
         world.run(secs(20));
         // Its disk went back in time.
-        let b = world.nodes.get_mut(&name("b")).unwrap();
+        let b = world.node("b");
         (b.generation, b.chance) = (b.generation - 1, chance);
         world.boot("b");
         let back = |e: &Event| matches!(e, Event::PeerRestarted { .. } | Event::PeerReturned { .. });
         world.until(secs(10), "a hears it", |w| w.told("a", back) == 1);
         world.run(secs(20));
         assert!(world.serves("a"));
-        let b = world.nodes[&name("b")].core.as_ref().unwrap();
+        let b = world.core("b");
         assert_eq!((b.generation(), b.peers[&name("a")].life.proof.given), (Generation(life), true));
     }
 }
@@ -97,11 +97,9 @@ fn it_is_heard_before_it_has_heard_anybody() {
     let mut world = World::settled(&["a", "b"]);
     world.ask("b", Ask::Shutdown);
     world.run(secs(1));
-    let b = world.nodes.get_mut(&name("b")).unwrap();
+    let b = world.node("b");
     (b.generation, b.chance) = (b.generation - 1, 1 << 20);
-    for link in LINKS {
-        world.cut.insert((name("a"), name("b"), link));
-    }
+    world.cut_from("a", "b");
     world.boot("b");
     let back = |w: &World| w.nodes[&name("a")].core.as_ref().is_some_and(|core| core.peers[&name("b")].is_alive());
     world.until(secs(5), "a hears it", back);
@@ -120,15 +118,13 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
     hears(&mut world, "b", rival);
     world.until(secs(1), "b gives way", |w| w.here("b") == ClaimState::Idle);
     // The next life of a hears nothing, so it takes nothing, and says that it knows of no epoch.
-    for link in LINKS {
-        world.cut.insert((name("b"), name("a"), link));
-    }
+    world.cut_from("b", "a");
     world.power_cut("a");
     world.boot("a");
     world.run(secs(8));
     world.power_cut("a");
     world.until(secs(25), "b serves", |w| w.serves("b"));
-    let epoch = world.nodes[&name("b")].core.as_ref().unwrap().groups[0].epochs.known;
+    let epoch = world.core("b").groups[0].epochs.known;
     assert!(epoch > 9, "{epoch}");
 }
 
@@ -169,7 +165,7 @@ fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() 
 #[test]
 fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
     let mut world = World::settled(&["a", "b"]);
-    let named = |w: &World| w.nodes[&name("b")].core.as_ref().unwrap().beat().hears[0].sequence;
+    let named = |w: &World| w.core("b").beat().hears[0].sequence;
     let before = named(&world);
     let mut question = forged(&world, "b", "a", 2, None);
     question.body = Body::ReqNodes;
@@ -206,7 +202,7 @@ fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
 fn what_was_released_is_taken_once() {
     let mut world = World::settled(&["a", "b"]);
     world.beatless = Some(LINKS[0]);
-    world.nodes.get_mut(&name("b")).unwrap().broken = true;
+    world.node("b").broken = true;
     let serial = (name("b"), name("a"), LINKS[1]);
     world.cut.insert(serial.clone());
     world.ask("a", Ask::Standby { which: Which::All });

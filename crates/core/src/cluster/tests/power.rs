@@ -3,12 +3,12 @@
 use super::world::{LINKS, World, millis, name, secs};
 use crate::output::GroupChange;
 use crate::status::Verdict;
-use crate::{Answer, Ask, ClaimState, Event, Failback, FastDead, Input, LinkName, Power, Probing, Pulse, Timing, Wire};
+use crate::{Answer, Ask, ClaimState, Event, Failback, FastDead, Input, LinkName, Power, Probing, Pulse, Timing};
 use std::time::Duration;
 
 /// The tutorial: a switch, a null-modem, deadtime 10.
 fn world() -> World {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     world.probe = Probing::On;
     begin(&mut world);
     world
@@ -37,25 +37,13 @@ fn deaths(world: &World) -> usize {
     world.told("b", |e| matches!(e, Event::PeerDead { .. }))
 }
 
-#[test]
-fn a_power_cut_that_the_null_modem_tells_is_answered_at_once() {
-    let mut world = world();
-    let took = lose_power(&mut world);
-    assert!(took < millis(260), "{took:?}");
-    let why = world.told(
-        "b",
-        |e| matches!(e, Event::Group { change: GroupChange::Acquiring, why, .. } if why.contains("a has no power")),
-    );
-    assert_eq!((why, world.both), (1, secs(0)));
-}
-
 /// Its card was reset, and the network behind it was slow: it took what ran on.
 #[test]
 fn who_has_lost_all_its_own_cables_takes_nobody_for_powerless() {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.links, world.pulse) = (Probing::On, ["eth0", "eth1"], Pulse::None { witnessed: false });
     begin(&mut world);
-    let heard = |w: &World| w.nodes[&name("b")].core.as_ref().unwrap().peers[&name("a")].heard.last;
+    let heard = |w: &World| w.core("b").peers[&name("a")].heard.last;
     let before = heard(&world);
     world.until(secs(3), "b hears a", |w| heard(w) > before);
     for link in world.links {
@@ -73,24 +61,12 @@ fn who_has_lost_all_its_own_cables_takes_nobody_for_powerless() {
 
 /// Both have just been switched on.
 fn first_day() -> World {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     world.probe = Probing::On;
     for node in ["a", "b"] {
         world.boot(node);
     }
     world
-}
-
-#[test]
-fn it_is_answered_as_soon_on_the_first_day() {
-    let mut world = first_day();
-    for node in ["a", "b"] {
-        tell(&mut world, node, Power::On);
-    }
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.run(millis(500));
-    let took = lose_power(&mut world);
-    assert!(took < millis(260), "{took:?}");
 }
 
 /// Its contact is lost several times before anybody is heard there.
@@ -144,68 +120,21 @@ fn a_last_word_that_was_on_its_way_does_not_hide_the_power_cut() {
     assert!(took < millis(260), "{took:?}");
 }
 
-#[test]
-fn the_carrier_of_a_cable_from_machine_to_machine_tells_it_as_well() {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
-    (world.probe, world.links) = (Probing::On, ["eth0", "eth1"]);
-    begin(&mut world);
-    world.power_cut("a");
-    world.input("b", Input::CarrierChanged { interface: "eth1".into(), carrier: false });
-    let took = world.until(secs(30), "b serves", |w| w.serves("b"));
-    assert!(took < millis(260), "{took:?}");
-}
-
-#[test]
-fn a_null_modem_that_is_pulled_moves_nothing() {
-    let mut world = world();
-    for node in ["a", "b"] {
-        tell(&mut world, node, Power::Lost);
-    }
-    for (from, to) in [("a", "b"), ("b", "a")] {
-        world.cut.insert((name(from), name(to), LINKS[1]));
-    }
-    world.run(secs(60));
-    assert_eq!((deaths(&world), world.serves("a")), (0, true));
-}
-
 /// All cables of a living machine were out for a moment, and the first start came to nothing.
 #[test]
 fn once_the_cable_is_live_again_only_the_whole_silence_tells() {
     let mut world = world();
-    world.nodes.get_mut(&name("b")).unwrap().broken = true;
+    world.node("b").broken = true;
     world.power_cut("a");
     tell(&mut world, "b", Power::Lost);
     let failed = |e: &Event| matches!(e, Event::Group { change: GroupChange::Failed, .. });
     world.until(secs(1), "b has failed", |w| w.told("b", failed) > 0);
     tell(&mut world, "b", Power::On);
     world.run(millis(500));
-    world.nodes.get_mut(&name("b")).unwrap().broken = false;
+    world.node("b").broken = false;
     world.run(secs(7));
     assert!(!world.serves("b"), "it may live");
     world.until(secs(3), "b serves", |w| w.serves("b"));
-}
-
-/// Its daemon is killed, and the cable pulled: its kernel still answers, and has its address.
-#[test]
-fn a_machine_that_answers_has_power() {
-    let mut world = world();
-    world.pulse = Pulse::Beats;
-    world.wire =
-        Some(Wire::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0a".into(), serves: Some(true) });
-    world.kill("a", None);
-    tell(&mut world, "b", Power::Lost);
-    world.run(secs(6));
-    assert_eq!(deaths(&world), 0);
-    world.run(secs(20));
-    assert!(!world.serves("b"));
-}
-
-#[test]
-fn where_nobody_else_is_there_three_beats_have_to_be_missing() {
-    let mut world = world();
-    world.pulse = Pulse::None { witnessed: false };
-    let took = lose_power(&mut world);
-    assert!(took > secs(4) && took < secs(7), "{took:?}");
 }
 
 #[test]
@@ -227,7 +156,7 @@ fn nobody_is_believed_to_have_no_power_without_an_answer() {
 
 #[test]
 fn what_two_machines_would_damage_waits_for_the_silence_too() {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.once) = (Probing::On, true);
     begin(&mut world);
     let took = lose_power(&mut world);
@@ -251,8 +180,7 @@ fn a_cable_that_flaps_has_a_living_machine_examined_once_a_keepalive() {
 #[test]
 fn the_status_says_which_cables_report_power() {
     let mut world = world();
-    let id = world.ask("b", Ask::Status);
-    let Some(Answer::Status(status)) = world.answer("b", id) else { panic!("no status") };
+    let status = world.status("b");
     assert_eq!(status.media.iter().map(|m| m.power).collect::<Vec<_>>(), [None, Some(Power::On)]);
     assert!(!status.media[1].proven, "a port without that line shows the same");
     assert_ne!(status.nodes.iter().find_map(|n| n.silence.clone()).unwrap().verdict, Verdict::Powerless);
@@ -263,7 +191,7 @@ fn the_status_says_which_cables_report_power() {
     assert!(matches!(world.answer("b", id), Some(Answer::Status(status)) if status.media[1].proven));
 }
 
-/// Whoever stood still and wakes lets go at the first beat that it hears.
+/// A node that stood still and wakes lets go at the first beat that it hears.
 #[test]
 fn who_took_over_from_silence_speaks_often() {
     let mut world = world();
@@ -278,7 +206,7 @@ fn who_took_over_from_silence_speaks_often() {
 /// A null-modem and an Ethernet cable from machine to machine lose what they tell in the same moment.
 #[test]
 fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_questions() {
-    let mut world = World::with(&["a", "b"], Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.links) = (Probing::On, ["eth1", LINKS[1]]);
     begin(&mut world);
     let before = world.examinations;
@@ -298,7 +226,7 @@ fn who_wakes_after_its_group_was_taken_hears_of_it_at_once() {
     let slept = world.until(secs(15), "b took it", |w| w.here("b") == ClaimState::Running);
     world.run(secs(60) - slept - millis(1));
     // What came while all of the machine stood still came to nobody.
-    world.nodes.get_mut(&name("a")).unwrap().inbox.clear();
+    world.node("a").inbox.clear();
     let both = world.until(secs(3), "one of them serves", |w| w.serves("a") != w.serves("b"));
     assert!(both < millis(300), "{both:?}");
 }

@@ -15,7 +15,7 @@ fn renamed(probe: Probing, nodes: &[&str]) -> World {
     world.renamed.insert(name("a"));
     world.kill("a", Some(8));
     world.run(secs(1));
-    world.nodes.get_mut(&name("a")).unwrap().lasts = Some(7);
+    world.node("a").lasts = Some(7);
     world.boot("a");
     world
 }

@@ -1,6 +1,6 @@
 //! Until when the addresses of a group are this node's.
 
-use super::world::{World, millis, name, secs};
+use super::world::{World, name, secs};
 use crate::{Ask, Input, Which};
 
 fn keeps_addresses(world: &World) -> bool {
@@ -42,20 +42,4 @@ fn without_a_cable_the_addresses_go_first_whenever_it_was_pulled() {
         assert!(!keeps_addresses(&world));
         world.until(secs(2), "b serves", |w| w.serves("b"));
     }
-}
-
-#[test]
-fn who_loses_after_a_split_drops_the_addresses_first() {
-    let mut world = World::settled(&["a", "b"]);
-    let both = [("a", "b"), ("b", "a")];
-    for (from, to) in both {
-        world.links.iter().for_each(|link| {
-            world.cut.insert((name(from), name(to), link));
-        });
-    }
-    world.until(secs(20), "both serve", |w| w.holders().len() == 2);
-    world.cut.clear();
-    world.until(secs(5), "one has lost", |w| w.nodes.values().any(|node| node.addresses_first));
-    world.run(millis(500));
-    assert_eq!(world.holders().len(), 1);
 }

@@ -3,7 +3,7 @@
 use super::overtaken::forged;
 use super::world::{KEY, LINKS, World, millis, name, secs};
 use crate::output::GroupChange;
-use crate::{Ask, ClaimState, Event, Failback, GroupId, Input, JobId, LinkName, Moment, Outcome, Timing};
+use crate::{ClaimState, Event, GroupId, Input, JobId, LinkName, Moment, Outcome};
 use std::time::Duration;
 
 const WHY: &str = "apache2: its main process has ended";
@@ -55,59 +55,7 @@ fn a_service_that_dies_is_started_again_where_it_is() {
     assert_eq!(world.nodes[&name("a")].stops + world.nodes[&name("b")].starts, 0);
 }
 
-#[test]
-fn failures_that_are_far_apart_never_move_anything() {
-    let mut world = World::settled(&["a", "b"]);
-    for _ in 0..50 {
-        fails(&mut world, "a");
-        world.run(secs(250));
-        assert!(world.serves("a"));
-    }
-    assert_eq!(changes(&world, "a", GroupChange::Restarting), 50);
-    assert_eq!(world.nodes[&name("b")].starts, 0);
-}
-
-#[test]
-fn the_fourth_failure_within_ten_minutes_moves_it_and_it_comes_home_when_that_has_aged() {
-    let mut world = World::settled(&["a", "b"]);
-    for _ in 0..3 {
-        fails(&mut world, "a");
-        world.run(secs(20));
-        assert!(world.serves("a"));
-    }
-    fails(&mut world, "a");
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    let moved = world.now;
-    let why = &whys(&world, "a", GroupChange::Releasing)[0].1;
-    assert_eq!(*why, format!("{WHY} (4 failures here within 10 min), to b"));
-    world.until(secs(700), "it is home again", |w| w.serves("a"));
-    let away = world.now.since(moved);
-    assert!(away >= secs(600) && away < secs(620), "{away:?}");
-    // It has failed there before, so it stays away for twice as long the next time.
-    dies_as_long_as_it_runs_on(&mut world, "a");
-    let moved = world.now;
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    world.until(secs(1300), "it is home again", |w| w.serves("a"));
-    assert!(world.now.since(moved) >= secs(1195));
-    assert_eq!(world.both, Duration::ZERO);
-}
-
-#[test]
-fn without_failback_it_stays_where_it_went() {
-    let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, Failback::Off);
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    dies_as_long_as_it_runs_on(&mut world, "a");
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    world.run(secs(3000));
-    assert!(world.serves("b"));
-    assert_eq!((world.nodes[&name("b")].starts, world.nodes[&name("b")].stops), (1, 0));
-    assert_eq!(changes(&world, "a", GroupChange::Retried), 1, "after a while it is a good standby again");
-}
-
-/// Whoever runs it fails after this time; the moments of the failures until the end.
+/// The service fails after `ran`, on any node. Gives the moments of the failures.
 fn fails_wherever_it_runs(world: &mut World, nodes: &[&'static str], ran: Duration, span: Duration) -> Vec<Moment> {
     let mut failed = Vec::new();
     let end = world.now + span;
@@ -142,60 +90,6 @@ fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_t
     assert_eq!(world.both, Duration::ZERO);
 }
 
-#[test]
-fn the_last_node_tries_at_once_and_then_with_pauses_that_grow_to_ten_seconds() {
-    let mut world = World::settled(&["a", "b"]);
-    world.power_cut("b");
-    world.run(secs(60));
-    let failed = fails_wherever_it_runs(&mut world, &["a"], millis(10), secs(120));
-    let pauses: Vec<u64> = failed.windows(2).map(|two| two[1].since(two[0]).as_millis() as u64).collect();
-    // Three restarts where it is come without any pause.
-    for (pause, most) in pauses.iter().zip([100, 100, 100, 1100, 2100, 4100, 8100, 10_100, 10_100]) {
-        assert!(*pause <= most && *pause + 150 >= most, "{pauses:?}");
-    }
-    assert!(pauses.len() >= 12, "{pauses:?}");
-}
-
-#[test]
-fn a_start_that_fails_on_both_is_tried_again_and_works_as_soon_as_it_is_mended() {
-    let mut world = World::new(&["a", "b"]);
-    for node in ["a", "b"] {
-        world.nodes.get_mut(&name(node)).unwrap().broken = true;
-        world.boot(node);
-    }
-    world.run(secs(100));
-    assert!(world.holders().is_empty());
-    for node in ["a", "b"] {
-        assert!((10..=25).contains(&changes(&world, node, GroupChange::Failed)), "{node}");
-    }
-    world.nodes.get_mut(&name("b")).unwrap().broken = false;
-    world.until(secs(11), "b serves", |w| w.serves("b"));
-}
-
-/// All its processes are killed, and so is the one that is started for them; then the same on the other node.
-#[test]
-fn a_start_that_failed_once_on_each_node_keeps_nobody_waiting() {
-    let mut world = World::settled(&["a", "b"]);
-    for node in ["a", "b", "a", "b"] {
-        world.until(millis(700), "it is served", |w| w.serves(node));
-        world.nodes.get_mut(&name(node)).unwrap().broken = true;
-        fails(&mut world, node);
-        world.run(millis(35));
-        world.nodes.get_mut(&name(node)).unwrap().broken = false;
-    }
-    world.until(millis(700), "it is served", |w| w.serves("a"));
-    assert_eq!(world.both, Duration::ZERO);
-}
-
-#[test]
-fn the_other_node_dies_and_the_one_on_which_it_failed_starts_at_once() {
-    let mut world = World::settled(&["a", "b"]);
-    dies_as_long_as_it_runs_on(&mut world, "a");
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    world.power_cut("b");
-    world.until(secs(10) + millis(100), "a serves", |w| w.serves("a"));
-}
-
 /// It slept, and the other node has said much since: its last known word is that the group had failed there too.
 #[test]
 fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_yet() {
@@ -208,37 +102,8 @@ fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_
     dies_as_long_as_it_runs_on(&mut world, "b");
     world.input("b", Input::Heard { link: LinkName(LINKS[0].into()), message });
     world.run(secs(5));
-    assert!(world.nodes[&name("b")].core.as_ref().unwrap().peers[&name("a")].candidate.is_some());
+    assert!(world.core("b").peers[&name("a")].candidate.is_some());
     assert_eq!(changes(&world, "b", GroupChange::Retried), 0);
-}
-
-#[test]
-fn a_holder_without_carrier_does_no_better_than_a_node_on_which_it_failed() {
-    let mut world = World::settled(&["a", "b"]);
-    dies_as_long_as_it_runs_on(&mut world, "a");
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    world.run(secs(60));
-    world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-}
-
-#[test]
-fn cleanup_forgets_all_failures() {
-    let mut world = World::settled(&["a", "b"]);
-    for _ in 0..3 {
-        fails(&mut world, "a");
-        world.run(secs(5));
-    }
-    world.ask("a", Ask::Cleanup { group: None });
-    for _ in 0..3 {
-        fails(&mut world, "a");
-        world.run(secs(5));
-    }
-    assert!(world.serves("a"));
-    fails(&mut world, "a");
-    world.until(secs(1), "b serves", |w| w.serves("b"));
-    world.ask("a", Ask::Cleanup { group: None });
-    world.until(secs(20), "it goes home at once", |w| w.serves("a"));
 }
 
 #[test]
@@ -249,19 +114,6 @@ fn a_failure_of_what_does_not_run_here_changes_nothing() {
     world.run(secs(60));
     assert!(world.serves("a"));
     assert_eq!(world.nodes[&name("b")].starts + world.nodes[&name("b")].stops, 0);
-}
-
-#[test]
-fn a_stop_after_the_last_failure_that_fails_blocks_it() {
-    let mut world = World::settled(&["a", "b"]);
-    world.nodes.get_mut(&name("a")).unwrap().stuck = true;
-    for _ in 0..4 {
-        fails(&mut world, "a");
-        world.run(secs(1));
-    }
-    assert_eq!(world.here("a"), ClaimState::Blocked);
-    world.run(secs(2000));
-    assert_eq!(world.nodes[&name("b")].starts, 0);
 }
 
 /// Nobody knows how far it got.

@@ -2,7 +2,7 @@
 
 use super::world::{LINKS, World, millis, name, secs};
 use crate::status::{Named, NodeStatus, Verdict};
-use crate::{Answer, Ask, Event, Failback, FastDead, Input, LinkName, Observed, Probing, Pulse, Timing, Wire};
+use crate::{Event, Failback, FastDead, Input, LinkName, Observed, Probing, Pulse, Timing, Wire};
 use std::time::Duration;
 
 /// The tutorial's times; nothing is known of anybody's silences, so only a sure sign can be early.
@@ -12,13 +12,9 @@ fn world() -> World {
 
 /// The other interface is a cable from one machine to the other.
 fn with_clients_on(interface: &'static str) -> World {
-    let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.service) = (Probing::On, interface);
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.run(secs(120));
+    world.settle(secs(120));
     world
 }
 
@@ -31,8 +27,7 @@ fn refuse(world: &mut World, span: Duration) {
 }
 
 fn seen(world: &mut World) -> NodeStatus {
-    let id = world.ask("b", Ask::Status);
-    let Some(Answer::Status(status)) = world.answer("b", id) else { panic!("no status") };
+    let status = world.status("b");
     status.nodes.iter().find(|n| !n.me).unwrap().clone()
 }
 
@@ -147,8 +142,7 @@ fn a_refusal_from_before_the_last_beat_says_nothing() {
 
 #[test]
 fn of_two_networks_both_have_to_refuse() {
-    let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, Failback::On);
+    let mut world = World::new(&["a", "b"]);
     (world.probe, world.links) = (Probing::On, ["eth0", "eth1"]);
     world.boot("a");
     world.boot("b");
@@ -177,10 +171,7 @@ fn hangs(change: impl FnOnce(&mut World)) -> Duration {
         World::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);
     (world.probe, world.pulse) = (Probing::On, Pulse::Beats);
     change(&mut world);
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.run(secs(5));
+    world.settle(secs(5));
     world.stop_process("a", secs(10));
     world.until(secs(3), "a is dead", |w| deaths(w) == 1)
 }

@@ -1,53 +1,7 @@
 //! Starts: together, alone, again, with lost state.
 
 use super::world::{LINKS, World, millis, name, secs};
-use crate::{Body, ClaimState, Event, Failback, Input, LinkName, Message, NodeState, Sequence, Timing};
-
-#[test]
-fn two_healthy_nodes_serve_within_two_seconds_of_hearing_each_other() {
-    let mut world = World::new(&["a", "b"]);
-    world.boot("a");
-    world.run(secs(5));
-    world.boot("b");
-    let took = world.until(secs(2), "a serves", |w| w.serves("a"));
-    assert!(took < millis(500), "{took:?}");
-    assert_eq!(world.both, secs(0));
-    assert_eq!(world.nodes[&name("b")].starts, 0);
-}
-
-#[test]
-fn a_node_alone_serves_after_initdead_and_not_before() {
-    let mut world = World::new(&["a", "b"]);
-    world.boot("b");
-    let took = world.until(secs(61), "b serves", |w| w.serves("b"));
-    assert!(took >= secs(60), "{took:?}");
-}
-
-#[test]
-fn leftovers_are_stopped_before_anything_is_claimed() {
-    let mut world = World::new(&["a", "b"]);
-    world.nodes.get_mut(&name("b")).unwrap().runs = true;
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves alone", |w| w.serves("a"));
-    assert_eq!(world.nodes[&name("b")].stops, 1);
-    assert_eq!(world.both, secs(0));
-}
-
-#[test]
-fn a_planned_restart_of_the_home_moves_the_group_home_once() {
-    let mut world = World::settled(&["a", "b"]);
-    world.ask("a", crate::Ask::Shutdown);
-    let took = world.until(secs(1), "b serves", |w| w.serves("b"));
-    assert!(took < millis(400), "{took:?}");
-    world.boot("a");
-    world.until(secs(15), "a serves", |w| w.serves("a"));
-    world.run(secs(300));
-    assert!(world.serves("a"));
-    assert_eq!((world.nodes[&name("b")].starts, world.nodes[&name("b")].stops), (1, 1));
-    assert_eq!(world.both, secs(0));
-    assert_eq!(world.told("b", |e| matches!(e, Event::BothHold { .. })), 0, "looking what is left is no second hold");
-}
+use crate::{Body, ClaimState, Event, Input, LinkName, Message, NodeState, Sequence};
 
 #[test]
 fn a_home_that_crashes_when_its_group_is_due_waits_as_long_again() {
@@ -67,22 +21,6 @@ fn a_home_that_crashes_when_its_group_is_due_waits_as_long_again() {
 }
 
 #[test]
-fn a_holder_that_did_not_run_has_not_seen_the_home_for_long_enough() {
-    let mut world = World::settled(&["a", "b"]);
-    world.power_cut("a");
-    world.until(secs(12), "b serves", |w| w.serves("b"));
-    world.boot("a");
-    world.run(secs(3));
-    world.stop_process("b", millis(8500));
-    world.run(secs(6));
-    world.power_cut("a");
-    world.run(millis(100));
-    world.boot("a");
-    world.run(secs(9));
-    assert_eq!(world.nodes[&name("b")].stops, 0);
-}
-
-#[test]
 fn two_nodes_that_both_lost_their_lives_find_each_other() {
     let mut world = World::settled(&["a", "b"]);
     for node in ["a", "b"] {
@@ -91,7 +29,7 @@ fn two_nodes_that_both_lost_their_lives_find_each_other() {
     world.run(secs(30));
     for node in ["a", "b"] {
         // How far the other one was heard was kept; its own number was not.
-        world.nodes.get_mut(&name(node)).unwrap().generation = 3;
+        world.node(node).generation = 3;
     }
     world.both = secs(0);
     for node in ["a", "b"] {
@@ -108,7 +46,7 @@ fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_beat_or_two_onl
     let mut world = World::settled(&["a", "b"]);
     world.partition("a", "b", true);
     world.until(secs(12), "b serves too", |w| w.here("b") == ClaimState::Running);
-    let known = world.nodes[&name("b")].core.as_ref().unwrap().peers[&name("a")].clone();
+    let known = world.core("b").peers[&name("a")].clone();
     let beat = known.life.beat;
     let forged = Message {
         from: name("a"),
@@ -128,25 +66,11 @@ fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_beat_or_two_onl
 }
 
 #[test]
-fn with_failback_off_it_stays() {
-    let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, Failback::Off);
-    world.boot("a");
-    world.boot("b");
-    world.until(secs(2), "a serves", |w| w.serves("a"));
-    world.power_cut("a");
-    world.until(secs(11), "b serves", |w| w.serves("b"));
-    world.boot("a");
-    world.run(secs(300));
-    assert!(world.serves("b"));
-}
-
-#[test]
 fn a_node_that_lost_its_generation_steps_past_what_its_peer_knows() {
     let mut world = World::settled(&["a", "b"]);
     world.power_cut("b");
     world.run(secs(15));
-    world.nodes.get_mut(&name("b")).unwrap().generation = 3;
+    world.node("b").generation = 3;
     world.boot("b");
     world.until(secs(5), "b is heard again", |w| {
         w.told("b", |e| matches!(e, Event::GenerationRaised { .. })) == 1
@@ -163,22 +87,15 @@ fn a_later_life_is_told_to_every_new_hands() {
     let mut world = World::settled(&["a", "b"]);
     world.power_cut("b");
     world.run(secs(15));
-    world.nodes.get_mut(&name("b")).unwrap().generation = 3;
+    world.node("b").generation = 3;
     world.boot("b");
     world
         .until(secs(5), "b has stepped past it", |w| w.told("b", |e| matches!(e, Event::GenerationRaised { .. })) == 1);
     // Hands died before it wrote.
-    world.nodes.get_mut(&name("b")).unwrap().remembered = 0;
+    world.node("b").remembered = 0;
     world.input("b", crate::Input::HandsDown);
     world.input("b", crate::Input::HandsUp { found: vec![] });
     assert!(world.nodes[&name("b")].remembered > 101);
-}
-
-#[test]
-fn three_nodes_start_and_only_the_first_serves() {
-    let world = World::settled(&["a", "b", "c"]);
-    assert!(world.serves("a"));
-    assert_eq!(world.both, secs(0));
 }
 
 #[test]
@@ -215,11 +132,10 @@ fn beats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
 #[test]
 fn whoever_goes_on_wishing_is_answered_at_the_pace_of_its_wishes() {
     let mut world = World::settled(&["a", "b", "c"]);
-    let a = world.nodes[&name("a")].core.as_ref().unwrap();
+    let a = world.core("a");
     let (generation, number) = (Some(a.life.identity.generation), a.voice.said.0);
-    let newest = |world: &World| world.nodes[&name("c")].core.as_ref().unwrap().voice.newest_beat.0;
-    let mut beat =
-        world.nodes[&name("c")].core.as_ref().unwrap().peers[&name("a")].life.beat.as_deref().unwrap().clone();
+    let newest = |world: &World| world.core("c").voice.newest_beat.0;
+    let mut beat = world.core("c").peers[&name("a")].life.beat.as_deref().unwrap().clone();
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Want);
     let beat = std::sync::Arc::new(beat);
     world.power_cut("a");
@@ -235,7 +151,7 @@ fn whoever_goes_on_wishing_is_answered_at_the_pace_of_its_wishes() {
     }
 }
 
-/// Whoever hears a node and is not heard may take its silence for its death. What it said before that comes late over a slow
+/// A peer that hears a node and is not heard may take its silence for its death. What it said before that comes late over a slow
 /// line, or is played by somebody.
 #[test]
 fn an_old_word_that_the_wish_was_heard_allows_no_start() {
@@ -243,12 +159,12 @@ fn an_old_word_that_the_wish_was_heard_allows_no_start() {
     world.boot("a");
     world.until(secs(5), "a wishes", |w| w.here("a") == ClaimState::Want);
     world.run(secs(1));
-    let said = |world: &World| world.nodes[&name("a")].core.as_ref().unwrap().voice.said;
+    let said = |world: &World| world.core("a").voice.said;
     let early = said(&world);
     world.run(secs(15));
     for (number, then) in [(1, ClaimState::Want), (2, ClaimState::Starting)] {
         let heard = if number == 1 { early } else { said(&world) };
-        let a = world.nodes[&name("a")].core.as_ref().unwrap();
+        let a = world.core("a");
         let hears = vec![crate::Hears { node: name("a"), generation: a.life.identity.generation, sequence: heard }];
         let mut beat = crate::Beat { hears, ..a.beat() };
         beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Idle);

@@ -32,6 +32,7 @@ pub fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
+#[derive(Default)]
 pub struct Node {
     pub core: Option<Cluster>,
     pub generation: u64,
@@ -62,7 +63,7 @@ pub struct Node {
     pub broken: bool,
     /// Stops fail here.
     pub stuck: bool,
-    /// What hands finds running at a start lasts for so many seconds.
+    /// What hands finds running at a start lasts for this many seconds.
     pub lasts: Option<u32>,
     /// It ended by a planned restart, and its addresses go away then.
     pub left_until: Option<Moment>,
@@ -72,8 +73,6 @@ pub struct Node {
     pub said: Vec<Moment>,
     pub starts: u32,
     pub stops: u32,
-    /// From or to whom its last start or stop moves the group by plan.
-    pub with: Option<NodeName>,
     /// Its last stop takes the addresses off before anything else.
     pub addresses_first: bool,
     wake: Moment,
@@ -113,7 +112,7 @@ pub struct World {
     pub announced: u32,
     /// The interface of the service address.
     pub service: &'static str,
-    /// Whether the wire is asked, and what it says; nothing: no answer comes from whoever asks it.
+    /// Whether the wire is asked, and what it says; nothing: hands gives no answer.
     pub probe: Probing,
     pub wire: Option<Wire>,
     pub probes: u32,
@@ -190,37 +189,7 @@ impl World {
             count: 0,
         };
         for text in names {
-            let node = Node {
-                core: None,
-                generation: 100,
-                chance: 0,
-                remembered: 0,
-                peers: BTreeMap::new(),
-                unstopped: BTreeMap::new(),
-                paused: None,
-                gaps: Vec::new(),
-                events: Vec::new(),
-                answers: Vec::new(),
-                looks: Vec::new(),
-                runs: false,
-                warm: false,
-                warmed: 0,
-                job: None,
-                carrier: true,
-                broken: false,
-                stuck: false,
-                lasts: None,
-                left_until: None,
-                stopped_until: None,
-                inbox: Vec::new(),
-                said: Vec::new(),
-                starts: 0,
-                stops: 0,
-                with: None,
-                addresses_first: false,
-                wake: start,
-                next_ask: 0,
-            };
+            let node = Node { generation: 100, carrier: true, wake: start, ..Node::default() };
             world.nodes.insert(name(text), node);
         }
         world
@@ -306,7 +275,7 @@ impl World {
         self.input(text, Input::HandsUp { found: vec![(GroupId::of_key(self.key(&me)), found)] });
     }
 
-    /// Heart and hands are killed at once; what runs goes on running for so many seconds, if it expires.
+    /// Heart and hands are killed at once; what runs goes on running for this many seconds, if it expires.
     pub fn kill(&mut self, text: &str, lasts: Option<u32>) {
         let node = self.nodes.get_mut(&name(text)).unwrap();
         (node.core, node.lasts) = (None, lasts);

@@ -97,7 +97,7 @@ fn how_far_a_peer_was_heard_is_kept_at_the_start_each_1000_messages_and_at_the_e
 fn a_clean_end_keeps_how_far_everybody_was_heard() {
     let mut world = World::settled(&["a", "b"]);
     world.run(secs(60));
-    let last = world.nodes[&name("a")].core.as_ref().unwrap().voice.said;
+    let last = world.core("a").voice.said;
     world.ask("b", crate::Ask::Shutdown);
     world.until(secs(5), "b ended", |w| w.nodes[&name("b")].core.is_none());
     assert!(world.nodes[&name("b")].peers[&name("a")].1 >= last);
@@ -218,7 +218,7 @@ fn acknowledgements_of_a_dead_peer_do_not_revive_a_link() {
 fn two_systoles_prove_themselves_by_what_they_hear() {
     let world = World::settled(&["a", "b"]);
     for (me, other) in [("a", "b"), ("b", "a")] {
-        assert!(world.nodes[&name(me)].core.as_ref().unwrap().peers[&name(other)].life.proof.given);
+        assert!(world.core(me).peers[&name(other)].life.proof.given);
     }
 }
 

@@ -20,7 +20,7 @@ impl World {
                 node.runs |= job.kind == JobKind::Start;
                 if job.kind != JobKind::Announce {
                     // It replaces the one before.
-                    (node.job, node.with) = (Some(job.id), job.with.clone());
+                    node.job = Some(job.id);
                     node.addresses_first = job.addresses_first;
                 }
                 self.push(now + span, Happening::Job { node: me.clone(), generation, job });

@@ -15,12 +15,17 @@ impl World {
     /// Both up, a serving, all quiet.
     pub fn settled(names: &[&str]) -> World {
         let mut world = World::new(names);
-        for n in names {
-            world.boot(n);
-        }
-        world.until(secs(2), "a serves", |w| w.serves("a"));
-        world.run(secs(30));
+        world.settle(secs(30));
         world
+    }
+
+    /// Boots all nodes, and lets a serve for this long.
+    pub fn settle(&mut self, span: Duration) {
+        for node in self.nodes.keys().cloned().collect::<Vec<_>>() {
+            self.boot(node.as_str());
+        }
+        self.until(secs(2), "a serves", |w| w.serves("a"));
+        self.run(span);
     }
 
     pub fn run(&mut self, span: Duration) {
@@ -187,6 +192,20 @@ impl World {
 }
 
 impl World {
+    pub fn core(&self, text: &str) -> &Cluster {
+        self.nodes[&name(text)].core.as_ref().unwrap()
+    }
+
+    pub fn node(&mut self, text: &str) -> &mut super::Node {
+        self.nodes.get_mut(&name(text)).unwrap()
+    }
+
+    pub fn status(&mut self, text: &str) -> crate::Status {
+        let id = self.ask(text, crate::Ask::Status);
+        let Some(crate::Answer::Status(status)) = self.answer(text, id) else { panic!("no status") };
+        (**status).clone()
+    }
+
     pub fn holders(&self) -> Vec<&str> {
         self.nodes.iter().filter(|(_, n)| n.runs).map(|(k, _)| k.as_str()).collect()
     }
@@ -209,7 +228,7 @@ impl World {
     }
 }
 
-/// What a program of before planned restarts would have said: it names the newest number that it heard, whatever that was.
+/// What a version without planned restarts would have said: it names the newest number that it heard, whatever that was.
 pub fn in_earlier_words(message: &Message, speaker: &Cluster) -> Message {
     let mut message = message.clone();
     if let Body::Status { beat: Some(beat), .. } = &mut message.body {

@@ -21,6 +21,11 @@ impl World {
         self.input(text, Input::CarrierChanged { interface: "eth0".into(), carrier });
     }
 
+    /// Cuts every link in one direction.
+    pub fn cut_from(&mut self, from: &str, to: &str) {
+        self.cut.extend(LINKS.map(|link| (name(from), name(to), link)));
+    }
+
     /// Cuts or mends every link between two nodes, in both directions, carriers untouched.
     pub fn partition(&mut self, a: &str, b: &str, cut: bool) {
         for (from, to) in [(a, b), (b, a)] {

@@ -1,0 +1,71 @@
+//! Lines that a story gets only when it asks for them, by `show TOPIC` or `ask NODE status`.
+//! Not here: the lines that every story gets (telling.rs).
+
+use crate::chronicle::What;
+use systole_core::status::{GroupStatus, NodeStatus};
+use systole_core::{Answer, Elsewhere, Event, NodeName, Status};
+
+/// What can follow `show`.
+pub(super) const TOPICS: [&str; 5] = ["jobs", "links", "maintenance", "pings", "probes"];
+
+/// The lines for one entry of the chronicle.
+pub(super) fn lines(what: &What, shown: &[String]) -> Vec<String> {
+    let detail = match what {
+        What::Answered { answer: Answer::Status(seen), .. } => return status(seen),
+        What::Told { event: told, .. } => event(told),
+        What::Ordered { job, .. } => {
+            let with = job.with.as_ref().map(|node| format!(", with {node}")).unwrap_or_default();
+            let first = if job.addresses_first { ", addresses first" } else { "" };
+            Some(("jobs", format!("job: {:?}{with}{first}", job.kind)))
+        }
+        _ => None,
+    };
+    detail.into_iter().filter(|(topic, _)| shown.iter().any(|word| word == topic)).map(|(_, line)| line).collect()
+}
+
+fn event(event: &Event) -> Option<(&'static str, String)> {
+    Some(match event {
+        Event::LinkDead { node, link } => ("links", format!("link {} to {node} is dead", link.0)),
+        Event::LateBeat { node, .. } => ("links", format!("a beat of {node} is late")),
+        Event::Maintenance { step, elsewhere: false, .. } => ("maintenance", format!("tells of maintenance: {step:?}")),
+        Event::PingDead { node } => ("pings", format!("ping node {node} is dead")),
+        Event::Wire { wire, .. } => ("probes", format!("asked for the address: {wire:?}")),
+        _ => return None,
+    })
+}
+
+fn status(status: &Status) -> Vec<String> {
+    let peers = status.nodes.iter().filter(|node| !node.me).map(peer);
+    let maintenance =
+        status.maintenance.iter().map(|it| format!("maintenance for {} s more", (it.left_ms + 500) / 1000));
+    status.groups.iter().map(group).chain(peers).chain(maintenance).map(|line| format!("status: {line}")).collect()
+}
+
+fn group(group: &GroupStatus) -> String {
+    let names = |nodes: &[NodeName]| nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
+    let mut parts =
+        vec![format!("{} on [{}], here {:?} and {:?}", group.key, names(&group.owners), group.here, group.fitness)];
+    parts.extend(group.elsewhere.iter().map(|elsewhere| match elsewhere {
+        Elsewhere::Answers { by, serves: Some(true), .. } => format!("{by} answers and serves"),
+        Elsewhere::Answers { by, .. } => format!("{by} answers"),
+        Elsewhere::Unheard { nodes } => format!("perhaps on {}", names(nodes)),
+    }));
+    if let Some(warm) = &group.warm {
+        parts.push(format!("{:?} here", warm.here));
+        parts.extend(
+            warm.others.iter().map(|(node, ready)| format!("{node} is {}ready", if *ready { "" } else { "not " })),
+        );
+    }
+    parts.extend(group.follows.iter().map(|follows| format!("leader {:?}", follows.lead)));
+    parts.extend(group.left_failed.iter().map(|why| format!("left failed ({why})")));
+    format!("{}: {}", parts.join(", "), group.why)
+}
+
+fn peer(peer: &NodeStatus) -> String {
+    let mut parts = vec![format!("{} is {:?}", peer.name, peer.state)];
+    parts.extend((peer.hears_us == Some(false)).then(|| "does not hear us".to_owned()));
+    // Without their fields, which hold ages.
+    parts.extend(peer.named.iter().filter_map(|named| format!("{named:?}").split(' ').next().map(str::to_owned)));
+    parts.extend(peer.silence.iter().map(|it| format!("dead after {} ms ({:?})", it.verdict_ms, it.verdict)));
+    parts.join(", ")
+}

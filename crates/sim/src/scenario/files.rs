@@ -1,0 +1,29 @@
+//! The configuration of a scenario: its own files or the common ones, with the changes that its story makes.
+//! Not here: reading the configuration (plan/files.rs).
+
+use super::{Unplayable, text};
+use std::path::Path;
+
+/// The texts of ha.cf and haresources.
+///
+/// # Errors
+/// A file cannot be read.
+pub fn files(dir: &Path) -> Result<(String, String), Unplayable> {
+    let story = text(dir, "story.txt")?;
+    let lines_for = |file: &str| story.lines().filter_map(|line| line.strip_prefix(file)).collect::<Vec<_>>();
+    let nearest = |file| if dir.join(file).exists() { text(dir, file) } else { text(&dir.join(".."), file) };
+    let groups = lines_for("haresources ");
+    let haresources = if groups.is_empty() { nearest("haresources")? } else { groups.join("\n") + "\n" };
+    Ok((changed(&nearest("ha.cf")?, &lines_for("ha.cf ")), haresources))
+}
+
+/// A change replaces the lines of its directive, and `no DIRECTIVE` removes them.
+fn changed(ha_cf: &str, changes: &[&str]) -> String {
+    let kept = ha_cf.lines().filter(|line| changes.iter().all(|change| directive(change) != directive(line)));
+    let added = changes.iter().copied().filter(|change| !change.starts_with("no "));
+    kept.chain(added).flat_map(|line| [line, "\n"]).collect()
+}
+
+fn directive(line: &str) -> Option<&str> {
+    line.split_whitespace().find(|word| !matches!(*word, "no" | "#@"))
+}
