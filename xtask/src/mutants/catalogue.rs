@@ -12,8 +12,10 @@
 //! ```
 //!
 //! What stands between « and » is one expression, or one statement with its semicolon; `new` is what replaces it. The
-//! text of `at` must be found exactly once in the file; `\n` in it is the end of a line. `judge: tests old` has unit tests of the core judge it, those
-//! whose names hold that word, where the simulator cannot.
+//! text of `at` must be found exactly once in the file; `\n` in it is the end of a line.
+//!
+//! `judge: tests WORD`, `judge: scenario WORD` or `judge: seed NUMBER` names what is known to find it, and is tried first. A mutant
+//! that no rule of the simulator can see needs one of the first two.
 
 #[cfg(test)]
 mod tests;
@@ -31,10 +33,31 @@ pub struct Mutant {
     /// The line of code with the marks.
     pub at: String,
     pub new: String,
-    /// The word of the unit tests that judge it; the simulator does otherwise.
-    pub tests: Option<String>,
+    pub judge: Option<Judge>,
     /// Where the entry begins, counted from one.
     pub line: usize,
+}
+
+/// What can find a mutant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Judge {
+    /// The unit tests of the core with this word in their names.
+    Tests(String),
+    /// The scenarios with this word in their names.
+    Scenarios(String),
+    /// The simulator's rules, on these seeds.
+    Seeds(Range<u64>),
+}
+
+impl Judge {
+    fn read(text: &str) -> Option<Judge> {
+        match text.split_once(' ')? {
+            ("tests", word) => Some(Judge::Tests(word.to_owned())),
+            ("scenario", word) => Some(Judge::Scenarios(word.to_owned())),
+            ("seed", number) => number.parse().ok().map(|seed: u64| Judge::Seeds(seed..seed.saturating_add(1))),
+            _ => None,
+        }
+    }
 }
 
 /// A line of the catalogue that makes no sense, and what is wrong with it.
@@ -66,19 +89,17 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
             "file" => &mut mutant.file,
             "at" => &mut mutant.at,
             "new" => &mut mutant.new,
-            "judge" => mutant.tests.insert(String::new()),
+            "judge" => {
+                let unknown = (number, "a judge is `tests WORD`, `scenario WORD` or `seed NUMBER`".into());
+                mutant.judge = Some(Judge::read(value).ok_or(unknown)?);
+                continue;
+            }
             _ => return Err((number, format!("{word} is none of mutant, breaks, file, at, new, judge"))),
         };
         if !place.is_empty() {
             return Err((number, format!("{word} is said twice")));
         }
         value.clone_into(place);
-        if let Some(tests) = mutant.tests.as_mut().filter(|_| word == "judge") {
-            let Some(filter) = tests.strip_prefix("tests ") else {
-                return Err((number, "only `judge: tests WORD` is known".into()));
-            };
-            *tests = filter.to_owned();
-        }
     }
     finish(current, &mut mutants)?;
     Ok(mutants)

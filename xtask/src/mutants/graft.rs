@@ -10,7 +10,7 @@ use std::path::Path;
 /// Numbers of the mutants that are awake, parted by commas.
 pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
 /// What the simulator needs of the workspace. Cargo wants every member to be there.
-const COPIED: [&str; 4] = ["crates", "xtask", "Cargo.toml", "Cargo.lock"];
+const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
 const CORE: &str = "crates/core/src/";
 
 /// The mutated code asks this which mutants are awake.
@@ -59,7 +59,7 @@ pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
 /// The text of a file with its mutants in it.
 fn mutated(path: &str, mut text: String, mutants: &[Mutant]) -> Result<String> {
     if path == format!("{CORE}lib.rs") {
-        text.push_str("mod mutant;\n");
+        text = format!("#![allow(warnings, unused_must_use)]\n{text}mod mutant;\n");
     }
     let mut places = Vec::new();
     for (index, mutant) in mutants.iter().enumerate().filter(|(_, m)| m.file == path) {

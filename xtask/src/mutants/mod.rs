@@ -1,22 +1,25 @@
-//! `cargo xtask mutants`: the judge is judged. Each deliberate mistake of the catalogue must be found, and it is shown by
-//! which rule. Here is the face: which ones, how long, the table. Not here: how (catalogue.rs, graft.rs, trial.rs).
+//! `cargo xtask mutants`: each deliberate mistake of the catalogue must be found. With `--rules` the simulator's rules are asked
+//! first, which shows what they miss. Not here: how (catalogue.rs, graft.rs, trial.rs).
 
 pub mod catalogue;
 mod graft;
 mod trial;
 
 use anyhow::{Context, Result, bail};
-use catalogue::Mutant;
+use catalogue::{Judge, Mutant};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use trial::{Budget, Court, Verdict};
+use std::time::Instant;
+use trial::{Budget, Court, GUARD};
 
 /// Where the catalogue lies.
 pub const DIRECTORY: &str = "xtask/mutants";
 /// Those whose names begin so silence the guard inside the core, and are awake only beside others: what the guard finds
 /// the simulator's own rules must find too.
 const SILENT_GUARD: &str = "silent-guard";
-const USAGE: &str = "usage: cargo xtask mutants [--seeds N] [--seconds S] [--jobs J] [NAME...]";
+const ALL_SCENARIOS: Judge = Judge::Scenarios(String::new());
+const ALL_TESTS: Judge = Judge::Tests(String::new());
+const USAGE: &str = "usage: cargo xtask mutants [--rules] [--seeds N] [--seconds S] [--jobs J] [NAME...]";
 
 /// Tries the mutants of those names, or all.
 ///
@@ -33,48 +36,57 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let copy = target.join("mutants");
     graft::make(root, &copy, &mutants)?;
     let chosen = |m: &Mutant| !m.name.starts_with(SILENT_GUARD) && (names.is_empty() || names.contains(&m.name));
-    let court = trial::build(&copy)?;
-    let silent = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
-    let silent: Vec<usize> = silent.map(|(index, _)| index + 1).collect();
-    println!("| mutant | breaks | found by | with a silent guard | by unit tests |");
-    println!("| --- | --- | --- | --- | --- |");
-    let (mut tried, mut missed, mut survived) = (0, 0, Vec::new());
-    for (index, mutant) in mutants.iter().enumerate().filter(|(_, m)| chosen(m)) {
-        let trial = try_one(&court, mutant, index + 1, &silent, budget)?;
-        let cell = |verdict: &Option<Verdict>| verdict.as_ref().map_or_else(String::new, Verdict::to_string);
-        let cells = [&trial.hunted, &trial.unguarded, &trial.tested].map(cell);
-        println!("| {} | {} | {} |", mutant.name, mutant.breaks, cells.join(" | "));
-        tried += 1;
-        let judged = [&trial.hunted, &trial.unguarded].into_iter().flatten().any(Verdict::survived);
-        missed += usize::from(judged);
-        if trial.tested.as_ref().map_or(judged, Verdict::survived) {
-            survived.push(mutant.name.as_str());
+    let rules = words.iter().any(|word| word == "--rules");
+    let court = Court::build(&copy, budget, rules)?;
+    for judge in [ALL_SCENARIOS, ALL_TESTS, Judge::Tests("guard::".into())] {
+        if let Some(finder) = court.ask(&judge, &[])? {
+            bail!("{finder} fails without any mutant: mend that first");
         }
     }
-    let (count, names) = (survived.len(), survived.join(" "));
-    println!("mutants: {tried} tried, {missed} missed by the simulator, {count} survived everything {names}");
+    let silent = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
+    let silent: Vec<usize> = silent.map(|(index, _)| index + 1).collect();
+    println!("| mutant | found by | seconds |\n| --- | --- | --- |");
+    let (mut tried, mut survived) = (0, Vec::new());
+    for (number, mutant) in (1..).zip(&mutants).filter(|(_, m)| chosen(m)) {
+        let begun = Instant::now();
+        let found = if rules && matches!(mutant.judge, None | Some(Judge::Seeds(_))) {
+            by_rules(&court, number, &silent)?
+        } else {
+            by_any(&court, mutant, number)?
+        };
+        tried += 1;
+        survived.extend(found.is_none().then_some(mutant.name.as_str()));
+        let found = found.unwrap_or_else(|| format!("SURVIVED: {}", mutant.breaks));
+        println!("| {} | {found} | {:.1} |", mutant.name, begun.elapsed().as_secs_f64());
+    }
+    println!("mutants: {tried} tried, {} survived {}", survived.len(), survived.join(" "));
     Ok(if survived.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// What became of a mutant.
-struct Trial {
-    /// By the simulator.
-    hunted: Option<Verdict>,
-    /// What the guard inside the core finds is tried again without it.
-    unguarded: Option<Verdict>,
-    /// By unit tests of the core: where the simulator cannot judge, and what it misses.
-    tested: Option<Verdict>,
+/// Asks its own judge, and then all others, the cheapest first.
+fn by_any(court: &Court, mutant: &Mutant, number: usize) -> Result<Option<String>> {
+    if let Some(finder) = first(court, mutant.judge.as_slice(), number)? {
+        return Ok(Some(finder));
+    }
+    let found = first(court, &[ALL_SCENARIOS, ALL_TESTS, Judge::Seeds(0..court.budget.seeds)], number)?;
+    Ok(found.map(|finder| if mutant.judge.is_some() { format!("{finder}; NOT by its judge") } else { finder }))
 }
 
-fn try_one(court: &Court, mutant: &Mutant, number: usize, silent: &[usize], budget: Budget) -> Result<Trial> {
-    if let Some(word) = &mutant.tests {
-        return Ok(Trial { hunted: None, unguarded: None, tested: Some(court.test(number, word)?) });
+/// Hunts with seeds. What the guard inside the core finds is hunted again without the guard.
+fn by_rules(court: &Court, number: usize, silent: &[usize]) -> Result<Option<String>> {
+    let seeds = Judge::Seeds(0..court.budget.seeds);
+    let mut found = court.ask(&seeds, &[number])?;
+    if found.as_ref().is_some_and(|finder| finder.ends_with(GUARD)) {
+        found = court.ask(&seeds, &[silent, &[number]].concat())?;
     }
-    let hunted = court.hunt(number, &[], budget)?;
-    let unguarded = if hunted.by_guard() { Some(court.hunt(number, silent, budget)?) } else { None };
-    let missed = hunted.survived() || unguarded.as_ref().is_some_and(Verdict::survived);
-    let tested = if missed { Some(court.test(number, "")?) } else { None };
-    Ok(Trial { hunted: Some(hunted), unguarded, tested })
+    if found.is_none() {
+        found = first(court, &[ALL_SCENARIOS, ALL_TESTS], number)?.map(|finder| format!("{finder}; NOT by the rules"));
+    }
+    Ok(found)
+}
+
+fn first(court: &Court, judges: &[Judge], number: usize) -> Result<Option<String>> {
+    judges.iter().find_map(|judge| court.ask(judge, &[number]).transpose()).transpose()
 }
 
 fn options(words: &[String]) -> Result<(Budget, Vec<String>)> {
@@ -83,6 +95,7 @@ fn options(words: &[String]) -> Result<(Budget, Vec<String>)> {
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let place = match word.as_str() {
+            "--rules" => continue,
             "--seeds" => &mut budget.seeds,
             "--seconds" => &mut budget.seconds,
             "--jobs" => &mut budget.jobs,

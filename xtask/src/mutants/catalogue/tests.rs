@@ -1,7 +1,7 @@
 //! Entries that are whole, and each way of being not.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{Mutant, read};
+use super::{Judge, Mutant, read};
 
 const ENTRY: &str = "mutant: early\nbreaks: it is early\nfile: a.rs\nat: if «a >= b» {\nnew: a > b\n";
 
@@ -24,10 +24,11 @@ fn what_is_gone_or_doubled_is_no_place() {
 }
 
 #[test]
-fn a_judge_is_a_word_of_tests() {
+fn a_judge_is_read_and_may_be_left_out() {
     let judged = format!("# a remark\n{ENTRY}judge: tests old\n\n{}", ENTRY.replace("early", "late"));
     let mutants = read(&judged).unwrap();
-    assert_eq!((mutants.len(), mutants[0].tests.as_deref(), mutants[1].tests.as_deref()), (2, Some("old"), None));
+    assert_eq!((mutants.len(), &mutants[0].judge, &mutants[1].judge), (2, &Some(Judge::Tests("old".into())), &None));
+    assert_eq!(Judge::read("seed 7"), Some(Judge::Seeds(7..8)));
     assert_eq!(read(&format!("{ENTRY}judge: nobody\n")).unwrap_err().0, 6);
 }
 
