@@ -71,12 +71,7 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
     }
     let keys = authkeys.as_ref().and_then(|file| authkeys::parse(file, around.my_uid, &mut found));
     directory::check(path_of(&sources.authkeys), around, &mut found);
-    if around.enabled_units.iter().any(|unit| unit == "heartbeat") {
-        let message = "the old heartbeat is started at boot too; it would take the same port and the same addresses";
-        let path = path_of(&sources.ha_cf);
-        let diagnostic = Diagnostic::of_file(Severity::Warning, "heartbeat-enabled", FileKind::HaCf, path, message);
-        found.push(diagnostic.note("systemctl disable --now heartbeat"));
-    }
+    machine(path_of(&sources.ha_cf), around, &mut found);
     for file in [ha_cf.as_ref().map(|f| (f, FileKind::HaCf)), haresources.as_ref().map(|f| (f, FileKind::Haresources))]
     {
         let Some((file, kind)) = file else { continue };
@@ -103,6 +98,21 @@ struct Head {
     me: Option<NodeName>,
     timing: Option<Timing>,
     deadping: Duration,
+}
+
+/// Faults of the machine that no line of the files causes.
+fn machine(ha_cf: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+    let warning = |code, message: &str| Diagnostic::of_file(Severity::Warning, code, FileKind::HaCf, ha_cf, message);
+    if around.enabled_units.iter().any(|unit| unit == "heartbeat") {
+        let message = "the old heartbeat is started at boot too; it would take the same port and the same addresses";
+        found.push(warning("heartbeat-enabled", message).note("systemctl disable --now heartbeat"));
+    }
+    if let Some(release) = &around.old_kernel {
+        let message =
+            format!("this kernel ({release}) refuses pidfd_open: the resource `apache` cannot be watched or stopped");
+        let note = "Systole needs Linux 5.3 or newer; in a container, allow that system call";
+        found.push(warning("old-kernel", &message).note(note));
+    }
 }
 
 fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>) -> Head {

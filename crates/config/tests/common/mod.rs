@@ -78,6 +78,7 @@ pub fn machine(uname: &str) -> Surroundings {
         directory: None,
         unread: Vec::new(),
         unresolved: false,
+        old_kernel: None,
         watchdogs: std::collections::BTreeMap::new(),
         silences: std::collections::BTreeMap::new(),
     }

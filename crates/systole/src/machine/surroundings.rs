@@ -59,7 +59,15 @@ pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
         directory: fs::metadata(&directory).ok().map(|m| DirectoryFact { mode: m.mode() & 0o7777, uid: m.uid() }),
         unread: paths.unread(),
         watchdogs: watchdogs(&plain),
+        old_kernel: old_kernel(),
     }
+}
+
+/// The call is tried, because distributions backport it and containers filter it.
+fn old_kernel() -> Option<String> {
+    let error = systole_sys::spawn::pidfd(std::process::id()).err()?;
+    matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::PermissionDenied)
+        .then(|| rustix::system::uname().release().to_string_lossy().into_owned())
 }
 
 /// The words behind the nodes.

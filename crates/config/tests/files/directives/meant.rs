@@ -40,6 +40,15 @@ fn an_address_that_moves_is_none_of_this_machine() {
 }
 
 #[test]
+fn an_old_kernel_is_a_warning_and_the_node_starts() {
+    let mut around = nico();
+    around.old_kernel = Some("4.19.0-27-amd64".into());
+    let reading = read(&crate::common::with_haresources("dracofeu 192.168.1.5\n"), &around);
+    assert_eq!(reading.diagnostics.iter().map(|found| found.code).collect::<Vec<_>>(), ["old-kernel"]);
+    assert!(reading.configuration.is_some());
+}
+
+#[test]
 fn a_name_that_only_a_name_server_knows_is_told_where_a_service_asks_for_it() {
     let mut around = nico();
     around.unresolved = true;
