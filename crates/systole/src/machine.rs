@@ -3,6 +3,7 @@
 
 pub mod family;
 pub mod listening;
+pub mod manager;
 pub mod running;
 pub mod scripts;
 pub mod surroundings;

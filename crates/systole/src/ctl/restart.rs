@@ -6,6 +6,7 @@ use super::client::{Client, Look, ReadKeys};
 use super::directories;
 use super::{changes, output};
 use crate::exit;
+use crate::machine::manager::Manager;
 use crate::machine::running;
 use crate::paths::Paths;
 use clap::Args;
@@ -63,7 +64,7 @@ impl Change {
         if let (false, Err(error)) = (only_say, Client::of(&now).reach()) {
             return Err(report(Err(error)));
         }
-        if !running::pid(&now.run_dir).is_some_and(running::by_unit) {
+        if running::pid(&now.run_dir).and_then(Manager::of) != Some(Manager::Systemd) {
             return Ok(Change { next: now.clone(), now });
         }
         let next = directories::of_next(now.clone());
@@ -144,25 +145,24 @@ fn refused(why: &str) -> ExitCode {
 }
 
 fn renew(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
-    let by_unit = running::pid(&paths.run_dir).is_some_and(running::by_unit);
+    let manager = running::pid(&paths.run_dir).and_then(Manager::of);
     let others = hearing(paths);
     let ask = Ask::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
     let said = match Client::of(paths).ask(ask) {
         Ok(said) => said,
         failed => return report(failed),
     };
-    // Where systemd does that, nobody has to be told to.
-    println!("{}", said.strip_suffix(": start it again before that").filter(|_| by_unit).unwrap_or(&said));
+    // Where a service manager does that, nobody has to be told to.
+    println!("{}", said.strip_suffix(": start it again before that").filter(|_| manager.is_some()).unwrap_or(&said));
     // The next line of a script may start a daemon, and must not find this one still there.
     comes(GONE_WITHIN, || !heart_lives(paths));
-    if !by_unit || !wait {
-        return ExitCode::SUCCESS;
-    }
+    let Some(manager) = manager.filter(|_| wait) else { return ExitCode::SUCCESS };
     let within = within.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
     if !comes(within, || looks_after_all(paths)) {
-        return refused(
-            "it has not come back in time, and the other node takes over; look at: systemctl status systoled",
-        );
+        return refused(&format!(
+            "it has not come back in time, and the other node takes over; look at: {}",
+            manager.command("status").join(" ")
+        ));
     }
     comes(HEARD_WITHIN, || others.iter().all(|node| hearing(paths).contains(node)));
     println!("it is there again");

@@ -76,12 +76,6 @@ fn began(pid: u32) -> Option<SystemTime> {
     SystemTime::now().checked_sub(uptime.saturating_sub(since_boot))
 }
 
-/// Was it started by the unit? Then only systemd may end it; it would start it again.
-pub fn by_unit(pid: u32) -> bool {
-    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-    groups.lines().any(|line| line.ends_with("/systoled.service"))
-}
-
 /// Does it stand still by a signal (or a debugger)?
 pub fn stands_still(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();

@@ -1,16 +1,15 @@
 //! Starting the daemon as `heartbeat` did: the files first, then into the background, and a word when it serves or why
-//! not. Where systemd has the unit, systemd starts it.
+//! not. Where a service manager knows the daemon, the manager starts it.
 //! Not here: the daemon (ctl/daemon.rs).
 
 use crate::ctl::{check, compat};
 use crate::files::{Files, Looked, look};
-use crate::machine::surroundings::UNIT_DIRECTORIES;
+use crate::machine::manager::Manager;
 use crate::machine::{running, surroundings};
 use crate::paths::Paths;
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use systole_config::{Diagnostic, Severity};
@@ -22,7 +21,6 @@ const BAD_CONFIGURATION: u8 = 6;
 /// Longer waits only a node whose predecessor still stops its services.
 const WITHIN: Duration = Duration::from_secs(60);
 const PACE: Duration = Duration::from_millis(50);
-const UNIT: &str = "systoled.service";
 
 pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
     let Looked { found, files } = look(paths);
@@ -41,8 +39,9 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
         eprintln!("heartbeat: cannot become the daemon: {error}");
         return ExitCode::from(1);
     }
-    if systemd_has_the_unit() {
-        return systemctl("start");
+    // A daemon beside its manager could be started twice.
+    if let Some(manager) = Manager::installed() {
+        return through(manager, "start");
     }
     match background().and_then(|(child, said)| ready(child, said, paths)) {
         Ok(code) => code,
@@ -125,18 +124,14 @@ fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<Exi
     }
 }
 
-/// A daemon beside its unit could be started twice.
-fn systemd_has_the_unit() -> bool {
-    Path::new("/run/systemd/system").exists() && UNIT_DIRECTORIES.iter().any(|dir| Path::new(dir).join(UNIT).exists())
-}
-
-/// Has systemd do it; it waits for the result and says what went wrong.
-pub fn systemctl(verb: &str) -> ExitCode {
-    match Command::new("systemctl").args([verb, UNIT]).status() {
+/// The manager waits for the result and says what went wrong.
+pub fn through(manager: Manager, verb: &str) -> ExitCode {
+    let words @ [program, arguments @ ..] = manager.command(verb);
+    match Command::new(program).args(arguments).status() {
         Ok(status) if status.success() => ExitCode::SUCCESS,
         Ok(_) => ExitCode::from(1),
         Err(error) => {
-            eprintln!("heartbeat: cannot run systemctl {verb} {UNIT}: {error}");
+            eprintln!("heartbeat: cannot run {}: {error}", words.join(" "));
             ExitCode::from(1)
         }
     }

@@ -2,6 +2,7 @@
 //! Not here: what it releases on its way.
 
 use super::start;
+use crate::machine::manager::Manager;
 use crate::machine::running;
 use crate::paths::Paths;
 use rustix::process::{Signal, pidfd_send_signal};
@@ -19,8 +20,8 @@ pub fn run(paths: &Paths) -> ExitCode {
         println!("INFO: Heartbeat already stopped.");
         return ExitCode::SUCCESS;
     };
-    if running::by_unit(pid) {
-        return start::systemctl("stop");
+    if let Some(manager) = Manager::of(pid) {
+        return start::through(manager, "stop");
     }
     if running::stands_still(pid) {
         eprintln!(
