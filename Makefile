@@ -1,6 +1,5 @@
 # Everything the project does, each by one plain command.
-# `make demo`, `make test`, `make bench-failover` and `make fuzz` install the Debian packages they need, Rust too; everything else
-# needs Rust only.
+# Targets that depend on a setup-* install the Debian packages they need, Rust too; the others need Rust only.
 
 # Namespaces, raw sockets and addresses need root. A user with sudo gives it to the programs that cargo starts,
 # not to cargo.
@@ -35,11 +34,14 @@ FUZZ_TARGETS =
 # example: make bench-failover FAILOVER="whole systole keepalived fast power-cut"
 FAILOVER = whole
 
+# The GnuPG key that signs a release: its fingerprint or mail address.
+export KEY =
+
 # Where make install puts things; DESTDIR is a tree that is being made, for a package.
 export PREFIX = /usr/local
 export DESTDIR =
 
-.PHONY: help demo test upgrade interop soak stalls chaos sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb install uninstall setup-demo setup-test setup-failover setup-fuzz cargo-deny
+.PHONY: help demo test upgrade interop soak stalls chaos sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -51,7 +53,7 @@ demo: setup-demo ## two nodes on this machine, real Apache, every failure of the
 test: setup-test ## all tests, also those of the documentation; one alone: cargo test NAME
 	packaging/rust.sh xtask test $(SUDO)
 
-upgrade: setup-test ## the released versions beside today's, and the change from each to today's: many sets of files, units that people changed
+upgrade: setup-test setup-deb ## the released versions beside today's, and the change from each to today's: many sets of files, units that people changed
 	set -e; for commit in $(RELEASED); do \
 		program=$$(cargo xtask earlier $$commit systole); \
 		packaging/released-deb.sh $$commit $$program; \
@@ -117,31 +119,41 @@ bench: ## figures of docs/benchmarks/pair.md
 bench-failover: setup-failover ## the same faults for Systole and three other products; FAILOVER=short for 15 minutes
 	cargo bench --locked --package systole --bench failover $(AS_ROOT) -- $(FAILOVER)
 
-deb: ## a Debian package in target/debian
+deb: setup-deb ## a Debian package for machines like this one, in target/debian
 	packaging/build-deb.sh
 	packaging/test-deb.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 	$(SUDO) packaging/test-install.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
+
+release: setup-release ## packages for all machines in target/dist, a source for apt and dnf; KEY=you@example.org signs it
+	packaging/release.sh
+
+test-release: setup-release setup-test-release ## each package of target/dist is installed, upgraded and removed in a root of its own
+	$(SUDO) packaging/test-release.sh
+
+# What differs on arm64 are the types of the C library, which only systole-sys uses.
+arm: ## type check with musl and Debian's Rust: the program for armhf, its system calls for arm64
+	packaging/static.sh armhf check --quiet --package systole && packaging/static.sh arm64 check --quiet --package systole-sys || \
+		{ [ $$? = 69 ] && echo "SKIPPED arm64 and armhf: Debian's Rust cannot be had here"; }
+
+test-arm: setup-test-release ## the unit tests of core, wire and sys for arm64 and armhf, under an emulator
+	packaging/test-arm.sh $(SUDO)
 
 # SYSTOLE_PROGRAM names a program that is built already.
 install: ## onto this machine below PREFIX (/usr/local), or into DESTDIR; make uninstall takes it away
 	$(if $(SYSTOLE_PROGRAM),,SYSTOLE_VERSION=$$(packaging/version.sh) cargo build --locked --release --package systole)
 	$(if $(SYSTOLE_PROGRAM),,cargo xtask manual $${CARGO_TARGET_DIR:-target}/release/systole)
-	packaging/install.sh install $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole)
+	set -e; bundle=$$(mktemp -d); trap 'rm -r "$$bundle"' EXIT; \
+		packaging/bundle.sh $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole) "$$bundle"; \
+		sh "$$bundle/install.sh"
 
 uninstall: ## what make install brought; the node hands over first, your files stay
 	packaging/install.sh uninstall
 
-setup-demo:
-	packaging/setup-test.sh demo
-
 setup-test:
 	packaging/setup-test.sh
 
-setup-failover:
-	packaging/setup-test.sh failover
-
-setup-fuzz:
-	packaging/setup-test.sh fuzz
+setup-%:
+	packaging/setup-test.sh $*
 
 # Built once, about four minutes on two cores.
 cargo-deny:

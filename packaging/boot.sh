@@ -1,6 +1,6 @@
 # Sourced by the tests of packages, after $package and $test were set: a systemd of its own on an overlay of this machine's
 # root, with the package at /package.deb and further files of $binds ("PATH SOURCE" a line); this machine keeps nothing.
-# Needs root.
+# $booted names the file in /run that shows the end of another kind of boot. Needs root.
 export LC_ALL=C
 work=$(mktemp -d)
 name=systole-$test-$$
@@ -27,14 +27,14 @@ printf '[Unit]\nDefaultDependencies=no\n' | tee "$units/network-online.target" >
 printf '[Service]\nStandardError=append:/run/said\n' >>"$units/systoled.service.d/test.conf"
 printf '%s\n' "/package.deb $package" "${binds:-}" | grep . >"$work/bind"
 while read -r path _; do : >"$work/root$path"; done <"$work/bind"
-sh crates/systole/src/hands/agent/systemd/tests/throwaway.sh "$work" "$name" >/dev/null 2>&1 &
+sh crates/systole/src/hands/agent/systemd/tests/throwaway.sh "$work" "$name" >"$work/boot" 2>&1 &
 boot=$!
 systemd=
 for _ in $(seq 600); do
     systemd=$(cat "/proc/$boot/task/$boot/children" 2>/dev/null || true)
     systemd=${systemd% }
     root=/proc/$systemd/root
-    if [ -e "$root/run/dbus/system_bus_socket" ] && [ -e "$root/package.deb" ]; then break; fi
+    if [ -e "$root/run/${booted:-dbus/system_bus_socket}" ] && [ -e "$root/package.deb" ]; then break; fi
     sleep 0.05
 done
 inside() { nsenter --target "$systemd" --mount --uts --ipc --net --pid --cgroup --root --wd "$@"; }
@@ -43,8 +43,16 @@ fail() {
     inside cat /run/said >&2 || true
     exit 1
 }
-[ "$(inside hostname)" = throwaway ] || fail "the throw-away systemd did not boot"
+[ "$(inside uname -n)" = throwaway ] || fail "the throw-away systemd did not boot: $(cat "$work/boot")"
 state() { inside systemctl show systoled --value --property "$1"; }
+comes() { # COMMAND...: succeeds within two minutes
+    deadline=$(($(date +%s) + 120))
+    while [ "$(date +%s)" -lt "$deadline" ]; do
+        if "$@" >/dev/null 2>&1; then return; fi
+        sleep 0.2
+    done
+    return 1
+}
 # This machine may be in use itself.
 inside rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat
 # A network with an address, and the three files with this line of haresources.
@@ -52,7 +60,8 @@ set_up() {
     inside sh -eu -s "$1" <<'INSIDE'
 if ! ip link show eth0 >/dev/null 2>&1; then
     ip link set lo up
-    ip link add eth0 type veth peer name eth1
+    # By its path: the ip of BusyBox makes no named pairs.
+    /sbin/ip link add eth0 type veth peer name eth1
     ip addr add 192.168.1.1/24 brd + dev eth0
     ip link set eth0 up
     ip link set eth1 up

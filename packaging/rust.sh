@@ -39,7 +39,7 @@ unset IFS
 beside=${CARGO_TARGET_DIR:-$(dirname "$0")/../target}/debian-rust
 case "$seen" in
 */debian-rust/usr/bin:*) ;; # It comes from there, and does not run.
-*) [ ! -e "$beside/complete" ] || exec "$(dirname "$0")/debian-rust.sh" "$@" ;;
+*) [ ! -e "$beside/unpacked" ] || exec "$(dirname "$0")/debian-rust.sh" "$@" ;;
 esac
 echo "rust: there is no Rust $wanted or newer here: packaging/setup-test.sh installs Debian's, https://rustup.rs has it for all" >&2
 exit 127

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Installs the Debian packages that the tests (no argument), the demo (`demo`), fuzzing (`fuzz`) or the
-# comparison with other products (`failover`) are built with and run on. Starts no service, now or at the next boot:
+# Installs the Debian packages that the tests (no argument), the demo (`demo`), fuzzing (`fuzz`), the comparison with other
+# products (`failover`), a package (`deb`), a release (`release`) or its tests (`test-release`) need.
+# Starts no service, now or at the next boot:
 # a policy-rc.d that says no stands while apt works, and whatever stood there before stands there again afterwards.
 set -eu
 
@@ -16,8 +17,11 @@ case "${1:-}" in
 demo) packages="$packages nftables" ;;
 failover) packages="$packages corosync heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
 fuzz) packages=g++ ;; # libFuzzer comes as C++
+deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
+release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
+test-release) packages="iproute2 mmdebstrap" ;;
 install) packages= ;; # what this script, without the rights for it, found missing
-*) echo "usage: $0 [demo | failover | fuzz]" >&2; exit 2 ;;
+*) echo "usage: $0 [demo | failover | fuzz | deb | release | test-release]" >&2; exit 2 ;;
 esac
 
 here=$(dirname "$0")
@@ -58,8 +62,8 @@ put_back() {
     rm -f "$policy"
     if [ -e "$aside" ] || [ -L "$aside" ]; then mv "$aside" "$policy"; fi
 }
-# Debian has a new service start at each boot: without this, whoever ran the demo would have a web server on port 80 from
-# then on. A service that was here before is not touched.
+# Debian has a new service start at each boot: without this, the demo would leave a web server on port 80
+# for good. A service that was here before is not touched.
 is_here() { [ -e "/lib/systemd/system/$1.service" ]; }
 new=
 for service in apache2 caddy corosync etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \

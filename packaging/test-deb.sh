@@ -25,15 +25,17 @@ for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite
     holds lrwxrwxrwx "./usr/share/heartbeat/$name -> \.\./\.\./bin/systole"
 done
 if grep ' \./usr/libexec' "$work/contents"; then fault "these would be started by Heartbeat's old init script"; fi
-for unit in systoled systole-web; do holds -rw-r--r-- "./lib/systemd/system/$unit.service"; done
+for unit in systoled systole-web; do holds -rw-r--r-- "./usr/lib/systemd/system/$unit.service"; done
 holds -rw-r--r-- ./usr/share/doc/systole/copyright
 holds -rw-r--r-- ./usr/share/doc/systole/libraries.gz
 if grep -v ' root/root ' "$work/contents"; then fault "these belong to somebody else than root"; fi
 if grep -E '^.{5}w|^.{8}w|^[^l].{2}[sS]|^.{6}[sS]' "$work/contents" | grep -v '^l'; then
     fault "these can be written by others, or change who runs them"
 fi
-holds -rw-r--r-- ./etc/needrestart/conf.d/systole.conf
-if grep -E ' \./(etc|run|var|tmp|home|root)(/|$)' "$work/contents" | grep -vE ' \./etc/(needrestart/(conf\.d/(systole\.conf)?)?)?$'; then
+for file in etc/needrestart/conf.d/systole.conf etc/ufw/applications.d/systole usr/lib/firewalld/services/systole.xml; do
+    holds -rw-r--r-- "./$file"
+done
+if grep -E ' \./(etc|run|var|tmp|home|root)(/|$)' "$work/contents" | grep -vE ' \./etc/(needrestart/|ufw/|$)'; then
     fault "these are the administrator's or the program's to make"
 fi
 
@@ -48,7 +50,6 @@ says Package systole
 says Architecture "$(dpkg --print-architecture)"
 says Conflicts heartbeat
 says Replaces heartbeat
-says Depends libc6
 says Depends passwd
 
 dpkg-deb -e "$package" "$work/control"
@@ -64,6 +65,7 @@ done
 
 dpkg-deb -x "$package" "$work/root"
 (cd "$work/root" && md5sum --quiet -c "$work/control/md5sums") || fault "md5sums do not fit"
+if objdump -p "$work/root/usr/bin/systole" | grep -q NEEDED; then says Depends libc6; fi
 # Every page is read where it lies: each link must lead to something there.
 docs=$work/root/usr/share/doc/systole
 find "$docs" -name '*.md' >"$work/pages"
@@ -95,7 +97,7 @@ for name in bin/cl_status bin/cl_respawn share/heartbeat/hb_standby share/heartb
     grep -qi "^usage.* *${name##*/}\|^${name##*/} \[" "$work/said" || fault "$name --help says \"$(cat "$work/said")\""
 done
 # The unit must start what is in the package.
-sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' "$work/root/lib/systemd/system/systoled.service" >"$work/start"
+sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' "$work/root/usr/lib/systemd/system/systoled.service" >"$work/start"
 while read -r program; do
     [ -x "$work/root$program" ] || fault "the unit starts $program, which is not in the package"
 done <"$work/start"

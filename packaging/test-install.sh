@@ -98,8 +98,9 @@ files >"$work/after"
 runs >>"$work/after"
 diff "$work/before" "$work/after" || fail "purged, these are left, or missing"
 
-# Without a package: from this checkout, which the installed program then does without.
-inside sh -eu -s "$PWD" <<'MAKE' || fail "make install does not give a node that runs"
+# Without a package: from a copy of this checkout, which the installed program then does without.
+tar -c --exclude ./target --exclude ./fuzz/target --exclude ./.git . | inside tar -x --one-top-level=checkout
+inside sh -eu -s /checkout <<'MAKE' || fail "make install does not give a node that runs"
 dpkg-deb -x /package.deb /tmp/built
 cd "$1"
 make install SYSTOLE_PROGRAM=/tmp/built/usr/bin/systole
@@ -108,7 +109,7 @@ mount -t tmpfs tmpfs "$1"
 systemctl is-enabled systoled
 MAKE
 set_up 'throwaway IPaddr2::192.168.1.236/24/eth0'
-inside sh -eu -s "$PWD" <<'MAKE' || fail "what make install brought does not work without the checkout, or does not go"
+inside sh -eu -s /checkout <<'MAKE' || fail "what make install brought does not work without the checkout, or does not go"
 /usr/local/bin/systole check || [ $? = 1 ]
 /usr/local/bin/systole plan >/dev/null
 systemctl start systoled

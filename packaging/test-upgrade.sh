@@ -20,13 +20,6 @@ test=test-upgrade
 
 usual='throwaway IPaddr2::192.168.1.236/24/eth0 apache2'
 page() { inside curl --silent --fail --max-time 2 --output /dev/null http://192.168.1.236/; }
-comes() { # COMMAND...: within two minutes
-    for _ in $(seq 600); do
-        if "$@" >/dev/null 2>&1; then return; fi
-        sleep 0.2
-    done
-    return 1
-}
 # Exit status 1: it serves, and something else is amiss: there is no other machine here.
 serves() { inside systole status >"$work/status" 2>&1 || [ $? -eq 1 ]; }
 upgrade() {

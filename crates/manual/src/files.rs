@@ -1,5 +1,5 @@
 //! Where man pages and completions are written, by the names under which they are installed.
-//! Not here: installing them (packaging/build-deb.sh).
+//! Not here: installing them (packaging/bundle.sh).
 
 use crate::pages;
 use crate::program::Program;

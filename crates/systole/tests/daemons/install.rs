@@ -54,7 +54,7 @@ fn package(directory: &Path, version: &str) -> PathBuf {
         strip -o "$1/usr/bin/systole" "$2"
         ln -s ../bin/systole "$1/usr/sbin/systoled"
         cp "$3"/*.service "$1/lib/systemd/system/"
-        install -m 755 "$3"/debian/p* "$1/DEBIAN/"
+        install -m 755 "$3"/hooks/* "$1/DEBIAN/"
         printf 'Package: systole\nVersion: %s\nArchitecture: amd64\nMaintainer: test <test@localhost>\nDescription: test\n' "$5" \
             >"$1/DEBIAN/control"
         dpkg-deb -Znone --root-owner-group --build "$1" "$4""#;

@@ -3,6 +3,7 @@
 # of the root whose upper half is memory. It ends, and everything with it, when the process of this script ends.
 # Arguments: a directory; the name of a new control group. In the directory: root, laid over the root; and bind, with a
 # line "PATH SOURCE" for each file of this machine to be seen at another path.
+# THROWAWAY_ROOT names another root than this machine's, and THROWAWAY_INIT another first process.
 set -eu
 if [ "${3:-}" != inside ]; then
     top=$(findmnt -n -t cgroup2 -o TARGET | head -n 1)
@@ -14,7 +15,7 @@ mount --make-rprivate /
 mount -t tmpfs tmpfs /mnt
 mkdir /mnt/upper /mnt/work /mnt/root
 root=/mnt/root
-mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/upper,workdir=/mnt/work $root
+mount -t overlay overlay -o "lowerdir=${THROWAWAY_ROOT:-/},upperdir=/mnt/upper,workdir=/mnt/work" $root
 mount -t proc proc $root/proc
 mount --bind $root/proc/sys $root/proc/sys
 mount -o remount,bind,ro $root/proc/sys
@@ -44,5 +45,5 @@ cd $root
 mkdir -p old
 pivot_root . old
 umount -l old
-exec chroot . /usr/bin/env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd \
+exec chroot . /usr/bin/env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin "${THROWAWAY_INIT:-/lib/systemd/systemd}" \
     --unit=test.target --log-target=console --log-level=notice --show-status=no

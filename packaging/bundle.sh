@@ -1,0 +1,46 @@
+#!/bin/sh
+# Lays out all that an installation consists of: DIRECTORY/usr and DIRECTORY/etc, beside install.sh and the hooks. That is the content
+# of the tar; the .deb, the .rpm and `make install` are made from it.
+set -eu
+[ $# -eq 2 ] || { echo "usage: $0 PROGRAM DIRECTORY" >&2; exit 2; }
+program=$(realpath "$1") bundle=$(realpath -m "$2")
+cd "$(dirname "$0")/.."
+umask 022
+target=${CARGO_TARGET_DIR:-target}
+
+put() { install -D -m "${3:-644}" "$1" "$bundle/$2"; } # SOURCE PATH [MODE]
+link() { mkdir -p "$bundle/${2%/*}" && ln -s "$1" "$bundle/$2"; } # TO PATH
+
+for script in packaging/install.sh packaging/hooks/*; do put "$script" "${script#packaging/}" 755; done
+
+# One executable; the name it is called by says what it is.
+put "$program" usr/bin/systole 755
+link ../bin/systole usr/sbin/systoled
+# Heartbeat's tools where Debian had them, so that scripts find them. Not its daemon in /usr/libexec/heartbeat: the init
+# script that a removed Heartbeat leaves behind would start this one beside its unit.
+link ../bin/systole usr/sbin/heartbeat
+for name in cl_status cl_respawn; do link systole "usr/bin/$name"; done
+for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
+    link ../../bin/systole "usr/share/heartbeat/$name"
+done
+
+for unit in packaging/*.service; do put "$unit" "usr/lib/systemd/system/${unit##*/}"; done
+put packaging/logind.conf usr/lib/systemd/logind.conf.d/zz-systole.conf
+put packaging/systoled.openrc etc/init.d/systoled 755
+put packaging/needrestart.conf etc/needrestart/conf.d/systole.conf
+put packaging/firewall/ufw etc/ufw/applications.d/systole
+put packaging/firewall/systole.xml usr/lib/firewalld/services/systole.xml
+
+docs=usr/share/doc/systole
+for file in packaging/monitoring/*; do put "$file" "$docs/${file#packaging/}"; done
+packaging/pages.sh "$bundle/$docs" README.md
+
+# Written by `cargo xtask manual`; without them the rest works.
+[ -e "$target/man/systole.1" ] || exit 0
+for page in "$target"/man/*.[158]; do put "$page" "usr/share/man/man${page##*.}/${page##*/}"; done
+gzip -9nr "$bundle/usr/share/man"
+for name in cl_status cl_respawn; do link systole.1.gz "usr/share/man/man1/$name.1.gz"; done
+link systoled.8.gz usr/share/man/man8/heartbeat.8.gz
+install -D -m 644 -t "$bundle/usr/share/bash-completion/completions" "$target"/completions/bash/*
+install -D -m 644 -t "$bundle/usr/share/zsh/site-functions" "$target"/completions/zsh/*
+install -D -m 644 -t "$bundle/usr/share/fish/vendor_completions.d" "$target"/completions/fish/*

@@ -1,0 +1,30 @@
+#!/bin/sh
+# Runs a command for which programs of arm64 and armhf start like native ones. The emulators are registered in a user namespace of its
+# own, so this machine stays as it is. Needs root and Linux 6.7.
+set -eu
+qemu=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}")/qemu
+
+if [ "$1" = --inside ]; then
+    shift
+    mount -t binfmt_misc binfmt_misc /proc/sys/fs/binfmt_misc
+    for machine in aarch64 arm; do
+        sed "s|:/usr/[^:]*:|:$qemu/usr/bin/qemu-$machine:|" "$qemu/usr/share/qemu/binfmt.d/qemu-$machine.conf" >/proc/sys/fs/binfmt_misc/register
+    done
+    exec "$@"
+fi
+
+if [ ! -e "$qemu/unpacked" ]; then
+    . "$(dirname "$0")/apt.sh"
+    # That of Debian 12 cannot start threads.
+    fetch_lists "$qemu" trixie "$(dpkg --print-architecture)"
+    unpack "$qemu" qemu-user
+fi
+
+# All users keep their numbers. Only a process outside the namespace may say so, so another one holds it open meanwhile.
+unshare --user sleep 60 &
+holder=$!
+while [ "$(readlink "/proc/$holder/ns/user")" = "$(readlink /proc/self/ns/user)" ]; do sleep 0.05; done
+for map in uid_map gid_map; do echo '0 0 65536' >"/proc/$holder/$map"; done
+exec 9<"/proc/$holder/ns/user"
+kill "$holder"
+exec nsenter --user=/proc/self/fd/9 unshare --mount "$0" --inside "$@"
