@@ -34,8 +34,10 @@ impl Services {
 
     /// Until the value is dropped.
     pub fn under_way(&self, place: Place, service: &str, what: What) -> UnderWay<'_> {
-        self.write(Source::Job, place, service, Some(what));
-        UnderWay { services: self, place }
+        // A cancelled question may be dropped after a stop has begun, and must not take that off the list.
+        let source = if matches!(what, What::Degraded(_)) { Source::Question } else { Source::Job };
+        self.write(source, place, service, Some(what));
+        UnderWay { services: self, place, source }
     }
 
     /// How it is from now on; nothing special: `None`.
@@ -64,10 +66,11 @@ impl Services {
 pub struct UnderWay<'a> {
     services: &'a Services,
     place: Place,
+    source: fn(Place) -> Source,
 }
 
 impl Drop for UnderWay<'_> {
     fn drop(&mut self) {
-        self.services.write(Source::Job, self.place, "", None);
+        self.services.write(self.source, self.place, "", None);
     }
 }

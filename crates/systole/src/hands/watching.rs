@@ -179,7 +179,10 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
         // None for now: what is asked may be known later, as when its settings are being edited.
         let Some((question, counts)) = runner.question(agent).await else { continue };
         let fault = match question {
-            Question::Server { at } => server::fault(&question, at, deadline, server::SILENT).await,
+            Question::Server { at: address } => tokio::select! {
+                fault = server::fault(&question, address, deadline, server::SILENT) => fault,
+                never = show_silence(runner, at, agent, &question) => match never {},
+            },
             _ => ask(&question, deadline, turn).await,
         };
         let Some(why) = fault else {
@@ -207,6 +210,16 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
             None => runner.note(Level::Warn, format!("{}: {why}; asked again it answers", agent.word)),
         }
     }
+}
+
+/// Shows a web server as degraded while it keeps a question waiting for long. It may only be busy, so nothing else follows.
+async fn show_silence(runner: &Runner, at: usize, agent: &Agent, question: &Question) -> Infallible {
+    sleep(server::SLOW).await;
+    let why =
+        format!("no answer from {question} for more than {} s; look at its load and its log", server::SLOW.as_secs());
+    let has_answered = runner.memory().answered.contains(&at);
+    let _shown = has_answered.then(|| runner.under_way(at, agent, What::Degraded(why)));
+    std::future::pending().await
 }
 
 /// `None`: answered well, or this machine did not run.

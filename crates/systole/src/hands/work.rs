@@ -49,6 +49,8 @@ pub enum Source {
     Service((GroupId, usize)),
     /// What is being done with it.
     Job((GroupId, usize)),
+    /// A check of it that waits for its answer.
+    Question((GroupId, usize)),
 }
 
 /// Runs the resources of this node.
