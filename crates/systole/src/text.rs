@@ -3,6 +3,23 @@
 
 use std::fmt::Write as _;
 
+/// A name as it has to be typed behind a command. Names hold no quotes.
+pub fn quoted(name: &str) -> String {
+    let dashes = if name.starts_with('-') { "-- " } else { "" };
+    if name.contains(' ') { format!("{dashes}'{name}'") } else { format!("{dashes}{name}") }
+}
+
+/// `shop (and mail, www and 22 more)`: it fits every sentence that was written for one name.
+pub fn several<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let first = names.next().unwrap_or_default();
+    let next = names.by_ref().take(2).collect::<Vec<_>>().join(", ");
+    match names.len() {
+        _ if next.is_empty() => first.to_owned(),
+        0 => format!("{first} (and {next})"),
+        more => format!("{first} (and {next} and {more} more)"),
+    }
+}
+
 /// The text with control characters and those that turn the direction of writing made visible, at most `max`
 /// bytes: what came from a wire or a script must not forge lines, move a cursor or fill a disk.
 pub fn clean(text: &str, max: usize) -> String {

@@ -12,7 +12,8 @@ use std::hash::BuildHasher as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use systole_config::{Configuration, common_lines};
-use systole_core::{Body, NodeName};
+use systole_core::status::NodeStatus;
+use systole_core::{Body, NodeName, NodeState};
 use systole_sys::wait::wall_ms;
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::UnboundedSender;
@@ -135,11 +136,15 @@ impl Comparing {
         Compared { me: self.me.clone(), nodes }
     }
 
-    /// The histories of all nodes, as far as they answer.
-    pub async fn histories(&self) -> BTreeMap<NodeName, StoryOf> {
+    /// The histories of all nodes, as far as they answer. A node that cannot answer by `status` is not waited for.
+    pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, StoryOf> {
         let _alone = self.asking.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), StoryOf::of(self.history.story(), wall_ms()))]);
         for node in &self.others {
+            if let Some(why) = status.iter().find(|known| known.name == *node).and_then(cannot_answer) {
+                nodes.insert(node.clone(), StoryOf::Unknown { why: format!("{node} {why}") });
+                continue;
+            }
             let told = self.ask(node, HISTORY).await;
             let told = match told.and_then(|(text, at_ms)| Ok((understood(node, &text)?, at_ms))) {
                 Ok((story, at_ms)) => StoryOf::of(story, at_ms),
@@ -199,6 +204,15 @@ impl Comparing {
         Err(format!(
             "{node} does not answer on any network of ha.cf: it is down, has another key, or is no Systole that can be asked"
         ))
+    }
+}
+
+fn cannot_answer(node: &NodeStatus) -> Option<&'static str> {
+    match (node.state, node.systole) {
+        (NodeState::Dead, _) => Some("is dead, or out of reach"),
+        (_, None) => Some("was never heard"),
+        (_, Some(false)) => Some("runs Heartbeat, which keeps no history"),
+        (_, Some(true)) => None,
     }
 }
 

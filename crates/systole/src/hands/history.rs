@@ -2,51 +2,36 @@
 //! the others: that orders the events of several nodes, whatever their clocks say.
 //! Not here: asking the others for theirs (comparing), the order (ctl/history).
 
+mod book;
+
 use super::asides::{Aside, Others};
 use super::keeping::Keeping;
 use super::news::{Fact, Words};
 use super::work::Report;
 use crate::bridge::{Begin, ToHeart};
-use crate::protocol::{Entry, Story};
+use crate::protocol::Story;
 use crate::state::{Directory, Found, Store, Writer};
-use crate::text::clean;
-use std::collections::{BTreeMap, VecDeque};
+use book::{Book, GROUP};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use systole_core::{Body, NodeName};
+use systole_core::{Body, Event, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 /// In the state directory, as what matters most is what was before the power went.
 const FILE: &str = "history";
-const KEPT: usize = 400;
-/// The longest sentence, in bytes.
-const TEXT: usize = 300;
 /// Entries told to another node.
 const TOLD: usize = 150;
-/// It is said so often, as any message may be lost.
+/// It is said three times, as any message may be lost.
 const AGAIN: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
 
 #[derive(Debug)]
 pub struct History {
     words: Words,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<Book>>,
     keeping: Mutex<Keeping>,
     newest: watch::Sender<u64>,
-}
-
-#[derive(Debug)]
-struct Known {
-    entries: VecDeque<Entry>,
-    heard: BTreeMap<NodeName, u64>,
-}
-
-impl Known {
-    fn text(&self) -> String {
-        let lines = self.entries.iter().filter_map(|entry| serde_json::to_string(entry).ok());
-        lines.map(|line| line + "\n").collect()
-    }
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -57,31 +42,33 @@ impl History {
     /// With what is on disk; a damaged file is none.
     pub fn open(begin: &Begin, to_heart: UnboundedSender<ToHeart>, notes: UnboundedSender<Report>) -> Arc<History> {
         let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
-        let entries: VecDeque<Entry> = match store.read(FILE) {
-            Found::Bytes(bytes) => {
-                bytes.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect()
-            }
-            Found::Absent | Found::Unreadable(_) => VecDeque::new(),
+        let book = match store.read(FILE) {
+            Found::Bytes(bytes) => Book::read(&bytes),
+            Found::Absent | Found::Unreadable(_) => Book::default(),
         };
-        let heard = entries.back().map(|last| last.heard.clone()).unwrap_or_default();
-        let newest = watch::Sender::new(entries.back().map_or(0, |last| last.number));
+        let newest = watch::Sender::new(book.newest());
         tokio::spawn(spread(newest.subscribe(), Others::of(&begin.configuration.core, to_heart)));
         let keeping = Mutex::new(Keeping::start(store, FILE, "the history cannot be kept", notes));
-        let known = Arc::new(Mutex::new(Known { entries, heard }));
+        let known = Arc::new(Mutex::new(book));
         Arc::new(History { words: Words::new(&begin.configuration), known, keeping, newest })
     }
 
     /// Notes what was told.
     pub fn told(&self, at_ms: u64, fact: &Fact) {
-        let Some((_, text)) = self.words.of(fact) else { return };
+        let mut fact = fact.clone();
+        let key = match &mut fact {
+            Fact::Event(Event::Group { key, .. } | Event::BothHold { key, .. } | Event::HeldDown { key, .. }) => {
+                Some(std::mem::replace(key, GROUP.to_owned()))
+            }
+            _ => None,
+        };
+        let Some((_, text)) = self.words.of(&fact) else { return };
         let mut known = locked(&self.known);
-        // A node whose file was lost begins above whatever the others remember of it.
-        let number = known.entries.back().map_or(at_ms / 1000, |last| last.number + 1);
-        let heard = known.heard.clone();
-        known.entries.push_back(Entry { number, at_ms, text: clean(&text, TEXT), heard });
-        if known.entries.len() > KEPT {
-            known.entries.pop_front();
+        match key {
+            Some(key) => known.note_of_group(at_ms, text, self.words.group(&key).to_owned()),
+            None => known.note(at_ms, &text),
         }
+        let number = known.newest();
         drop(known);
         // Thousands of things may happen at once.
         let known = Arc::clone(&self.known);

@@ -137,7 +137,7 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     (0..100).for_each(|at_ms| beta.history.told(at_ms * 1000, &dead("alpha").into()));
     tokio::time::sleep(Duration::from_secs(5)).await;
     alpha.history.told(7, &dead("beta").into());
-    let told = alpha.histories().await;
+    let told = alpha.histories(&[]).await;
     let entries = |node: &str| match &told[&NodeName::new(node).unwrap()] {
         StoryOf::Told { entries, .. } => entries.clone(),
         other => panic!("{other:?}"),
@@ -149,7 +149,7 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     );
 
     understands.store(false, std::sync::atomic::Ordering::Relaxed);
-    let told = alpha.histories().await;
+    let told = alpha.histories(&[]).await;
     let missing = format!("{:?}", told[&NodeName::new("beta").unwrap()]);
     assert!(missing.contains("earlier version"), "{missing}");
     alpha.history.close(Duration::from_secs(10));

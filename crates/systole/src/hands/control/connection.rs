@@ -138,7 +138,9 @@ async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWri
             Told { decisions, called, names, ..told }
         }
         Wanted::Want(Want::History) => {
-            Told { history: Some(beside.comparing.as_ref()?.histories().await), ..done("told") }
+            let answer = reply(Ask::Status, peer, desk, client).await?.answer;
+            let nodes = if let Answer::Status(status) = answer { status.nodes } else { Vec::new() };
+            Told { history: Some(beside.comparing.as_ref()?.histories(&nodes).await), ..done("told") }
         }
         // Lines of haresources may hold secrets.
         Wanted::Compare(_) if !may_act(peer) => be_root("to compare the files"),

@@ -1,0 +1,131 @@
+//! The entries of this node. What happens to many groups alike is one entry, and a failure loop keeps its first and its last round,
+//! so that neither pushes the cause out.
+//! Not here: the disk, other nodes (history.rs).
+
+use crate::protocol::Entry;
+use crate::text::{clean, several};
+use std::collections::{BTreeMap, VecDeque};
+use systole_core::NodeName;
+
+/// Stands for the group in a sentence.
+pub const GROUP: &str = "\u{fffc}";
+const KEPT: usize = 400;
+/// Of one sentence, in bytes.
+const TEXT: usize = 300;
+/// An entry takes further groups for this long after the last one.
+const TOGETHER_MS: u64 = 5000;
+/// The same sentence within this time is a repetition.
+const AGAIN_MS: u64 = 60_000;
+
+#[derive(Debug, Default)]
+pub struct Book {
+    pub entries: VecDeque<Entry>,
+    pub heard: BTreeMap<NodeName, u64>,
+    /// The entries about groups since anything else happened, oldest first.
+    open: Vec<Open>,
+}
+
+#[derive(Debug)]
+struct Open {
+    number: u64,
+    last_ms: u64,
+    sentence: String,
+    groups: Vec<String>,
+    times: u32,
+}
+
+impl Book {
+    /// A damaged line is skipped.
+    pub fn read(bytes: &[u8]) -> Book {
+        let entries: VecDeque<Entry> =
+            bytes.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect();
+        Book { heard: entries.back().map(|last| last.heard.clone()).unwrap_or_default(), entries, open: Vec::new() }
+    }
+
+    pub fn text(&self) -> String {
+        let lines = self.entries.iter().filter_map(|entry| serde_json::to_string(entry).ok());
+        lines.map(|line| line + "\n").collect()
+    }
+
+    pub fn newest(&self) -> u64 {
+        self.entries.back().map_or(0, |last| last.number)
+    }
+
+    pub fn note(&mut self, at_ms: u64, text: &str) {
+        self.open.clear();
+        self.push(at_ms, text);
+    }
+
+    /// `sentence` has [`GROUP`] in the place of the name.
+    pub fn note_of_group(&mut self, at_ms: u64, sentence: String, group: String) {
+        let oldest = self.entries.front().map_or(0, |first| first.number);
+        self.open
+            .retain(|open| open.number >= oldest && at_ms.abs_diff(open.last_ms) < AGAIN_MS && !open.groups.is_empty());
+        let before = self.open.iter().rposition(|open| open.sentence == sentence && open.groups.contains(&group));
+        let times = before.map_or(1, |at| self.open[at].times.saturating_add(1));
+        // The events of one group keep their order.
+        let mut later = self.open.iter().enumerate().rev().take_while(|(_, open)| !open.groups.contains(&group));
+        let alike = later.find(|(_, open)| {
+            open.sentence == sentence && open.times == times && at_ms.abs_diff(open.last_ms) < TOGETHER_MS
+        });
+        let at = alike.map_or(self.open.len(), |(at, _)| at);
+        if at == self.open.len() {
+            self.push(at_ms, "");
+            self.open.push(Open { number: self.newest(), last_ms: at_ms, sentence, groups: Vec::new(), times });
+        }
+        if let Some(before) = before.filter(|_| times > 2) {
+            self.open[before].groups.retain(|other| *other != group);
+            self.rewrite(before);
+        }
+        self.open[at].groups.push(group);
+        self.open[at].last_ms = at_ms;
+        self.rewrite(at);
+    }
+
+    fn rewrite(&mut self, open: usize) {
+        let Open { number, sentence, groups, times, .. } = &self.open[open];
+        let Some(at) = self.entries.iter().rposition(|entry| entry.number == *number) else { return };
+        if groups.is_empty() {
+            self.entries.remove(at);
+            return;
+        }
+        let text = clean(&sentence.replacen(GROUP, &several(groups.iter().map(String::as_str)), 1), TEXT);
+        self.entries[at].text = if *times > 2 { format!("{text} ({times} times so far)") } else { text };
+    }
+
+    fn push(&mut self, at_ms: u64, text: &str) {
+        // After the loss of the file, numbers begin above what the other nodes remember.
+        let number = self.entries.back().map_or(at_ms / 1000, |last| last.number + 1);
+        self.entries.push_back(Entry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
+        if self.entries.len() > KEPT {
+            self.entries.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_a_death(events: impl Iterator<Item = (u64, &'static str, u64)>) -> Vec<String> {
+        let mut book = Book::default();
+        book.note(0, "a is dead");
+        events
+            .for_each(|(at_ms, what, group)| book.note_of_group(at_ms, format!("{GROUP} {what}"), format!("g{group}")));
+        Book::read(book.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
+    }
+
+    #[test]
+    fn hundreds_of_groups_leave_the_cause_and_the_exception_in_sight() {
+        let events = (0..500).flat_map(|n| [(n, "starts", n), (n, if n == 7 { "fails" } else { "runs" }, n)]);
+        let (all, most) = ("g0 (and g1, g2 and 497 more) starts", "g0 (and g1, g2 and 496 more) runs");
+        assert_eq!(after_a_death(events.chain([(600, "runs", 7)])), ["a is dead", all, most, "g7 fails", "g7 runs"]);
+    }
+
+    #[test]
+    fn a_loop_keeps_its_first_round_and_ends_as_it_stands() {
+        let events = (0..999).map(|n| (n * 5000, if n % 2 == 0 { "runs" } else { "fails" }, 1));
+        let told = ["a is dead", "g1 runs", "g1 fails", "g1 fails (499 times so far)", "g1 runs (500 times so far)"];
+        assert_eq!(after_a_death(events), told);
+    }
+}
