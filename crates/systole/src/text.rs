@@ -20,6 +20,17 @@ pub fn several<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String 
     }
 }
 
+/// A sentence in which each word is replaced by what `name` gives for it: keys of groups by their names.
+pub fn renamed<'a>(text: &'a str, name: impl Fn(&'a str) -> &'a str) -> String {
+    let ends = |c: char| c.is_whitespace() || ",;()".contains(c);
+    let word = |piece: &'a str| {
+        // A key has colons in it, and a sentence may end one.
+        let word = piece.trim_end_matches(|c| ends(c) || ":.".contains(c));
+        [name(word), &piece[word.len()..]]
+    };
+    text.split_inclusive(ends).flat_map(word).collect()
+}
+
 /// The text with control characters and those that turn the direction of writing made visible, at most `max`
 /// bytes: what came from a wire or a script must not forge lines, move a cursor or fill a disk.
 pub fn clean(text: &str, max: usize) -> String {

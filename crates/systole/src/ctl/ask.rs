@@ -1,15 +1,21 @@
 //! `systole standby`, `takeover`, `move`, `cleanup`: asks, waits for the result, says it.
 //! Not here: what the words mean for the groups (systole-core).
 
-use super::client::{Client, ClientError};
-use super::output;
+use super::client::{Client, ClientError, Look};
+use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
-use crate::text::clean;
+use crate::text::{clean, several};
+use crate::verdict;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use systole_core::{Ask, NodeName, Which};
+use systole_core::{Ask, ClaimState, NodeName, Status, Which};
+use systole_sys::wait::wall_ms;
+
+/// An order that takes longer says what it waits for.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// What `standby` and `takeover` take.
 #[derive(Debug, Clone, Args)]
@@ -19,6 +25,16 @@ pub struct WhichArgs {
     which: Word,
     #[command(flatten)]
     wait: Wait,
+}
+
+/// What `takeover` takes.
+#[derive(Debug, Clone, Args)]
+pub struct TakeoverArgs {
+    #[command(flatten)]
+    groups: WhichArgs,
+    /// You know that the other node is off: after a start, wait deadtime for it instead of initdead
+    #[arg(long)]
+    now: bool,
 }
 
 /// What `move` takes.
@@ -74,8 +90,14 @@ pub fn standby(arguments: &WhichArgs, paths: &Paths) -> ExitCode {
 }
 
 /// `systole takeover`
-pub fn takeover(arguments: &WhichArgs, paths: &Paths) -> ExitCode {
-    act(Ask::Takeover { which: arguments.which.into() }, arguments.wait, paths)
+pub fn takeover(TakeoverArgs { groups, now }: &TakeoverArgs, paths: &Paths) -> ExitCode {
+    match (groups.which, now) {
+        (which, false) => act(Ask::Takeover { which: which.into() }, groups.wait, paths),
+        (Word::All, true) => act(Ask::TakeoverNow, groups.wait, paths),
+        (_, true) => {
+            output::fail(exit::REFUSED, "a node that is off leaves all groups to this one: systole takeover --now")
+        }
+    }
 }
 
 /// `systole move`
@@ -94,7 +116,32 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
 }
 
 fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
-    report(Client::of(paths).within(Duration::from_secs(wait.timeout.into())).ask(ask))
+    let (client, hurried) = (Client::of(paths), ask == Ask::TakeoverNow);
+    let (asking, answered) = mpsc::channel::<()>();
+    let explain = move || {
+        while answered.recv_timeout(SILENCE) == Err(RecvTimeoutError::Timeout) {
+            let seen = client.within(SILENCE).ask(Look).ok();
+            if let Some(text) = seen.and_then(|seen| delay(&seen.status, hurried)) {
+                return eprint!("{}", terminal::fit(&(clean(&text, 1000) + "\n")));
+            }
+        }
+    };
+    report(std::thread::scope(|scope| {
+        // The order matters more than the explanation, on a machine that has no room for a thread.
+        let _ = std::thread::Builder::new().spawn_scoped(scope, explain);
+        let answer = client.within(Duration::from_secs(wait.timeout.into())).ask(ask);
+        drop(asking);
+        answer
+    }))
+}
+
+/// What the groups wait for that this node wants and nobody holds.
+fn delay(status: &Status, hurried: bool) -> Option<String> {
+    let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
+    let (first, name) = (wanted.first()?, several(wanted.iter().map(|group| group.label())));
+    let Some(wait) = &first.waits else { return Some(format!("{name} waits: {}", first.why)) };
+    let shortcut = verdict::shortcut(wait).filter(|_| !hurried).map(|how| format!("; {how}"));
+    Some(format!("{name} waits: {}{}", verdict::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
 }
 
 /// Prints how an order has ended.

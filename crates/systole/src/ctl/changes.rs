@@ -45,8 +45,9 @@ pub fn of_restart(paths: &Paths) -> Result<Work, String> {
 fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
     let (mut said, mut interrupts, known) = (Vec::new(), false, before.is_some());
     let before = before.unwrap_or_default();
+    let (labels, old_labels) = (systole_config::labels(after), systole_config::labels(before));
     for group in after {
-        let key = &group.key;
+        let key = &labels[&group.key];
         let Some(earlier) = group.earlier(before) else {
             if known {
                 said.push(format!("{key}: its line is new, and it is started where it belongs"));
@@ -70,7 +71,7 @@ fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
     let dropped = lines::dropped(before, after);
     said.extend(dropped.iter().map(|old| {
         let stays: String = old.resources.iter().map(|resource| stays_for(resource, after, old)).collect();
-        format!("{}: its line is gone, and what runs of it here is stopped{stays}", old.key)
+        format!("{}: its line is gone, and what runs of it here is stopped{stays}", old_labels[&old.key])
     }));
     Work { lines: said, interrupts }
 }
@@ -80,5 +81,7 @@ fn stays_for(resource: &Resource, after: &[Group], but: &Group) -> String {
     let identity = resource.identity().filter(|_| resource.is_for_many() && resource.address().is_none());
     let has = |group: &&Group| group.id != but.id && group.resources.iter().any(|other| other.identity() == identity);
     let other = identity.is_some().then(|| after.iter().find(has)).flatten();
-    other.map_or_else(String::new, |other| format!("; {} runs on where {} does", resource.word, other.key))
+    other.map_or_else(String::new, |other| {
+        format!("; {} runs on where {} does", resource.word, systole_config::labels(after)[&other.key])
+    })
 }

@@ -6,7 +6,7 @@ mod order;
 mod tests;
 
 use super::client::{Client, ClientError, History};
-use super::output;
+use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::StoryOf;
@@ -22,13 +22,16 @@ use systole_core::NodeName;
 
 /// A smaller difference of two clocks shows nowhere.
 const SAME_CLOCK_MS: u64 = 1000;
+const USUAL: usize = 40;
+/// Events that follow each other more closely are one incident.
+const INCIDENT_MS: u64 = 3000;
 
 /// What `history` takes.
 #[derive(Debug, Clone, Args)]
 pub struct HistoryArgs {
-    /// How many lines, the newest
-    #[arg(long, value_name = "LINES", default_value_t = 40, value_parser = clap::value_parser!(u32).range(1..))]
-    last: u32,
+    /// How many lines, the newest [default: 40, and back to the cause of the first]
+    #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
+    last: Option<u32>,
     /// One JSON object instead of lines
     #[arg(long)]
     json: bool,
@@ -43,38 +46,49 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
         Err(error @ (ClientError::Refused(_) | ClientError::Outdated)) => return output::fail(exit::REFUSED, error),
         Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
-    let mut lines = order::of(&stories);
-    let most = usize::try_from(arguments.last).unwrap_or(usize::MAX);
-    lines.drain(..lines.len().saturating_sub(most));
-    let text = if arguments.json { object(&stories, &lines) } else { page(&stories, &lines) };
+    let lines = newest(&stories, arguments.last);
+    let text = if arguments.json { object(&stories, &lines) } else { terminal::fit(&page(&stories, &lines)) };
     output::tell(&text, 0)
+}
+
+/// The newest lines in one order. Without a number they do not begin in the middle of an incident.
+fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
+    let mut lines = order::of(stories);
+    let mut first = lines.len().saturating_sub(last.map_or(USUAL, |last| last as usize));
+    while last.is_none() && first > 0 && lines[first].ours_ms.abs_diff(lines[first - 1].ours_ms) < INCIDENT_MS {
+        first -= 1;
+    }
+    lines.split_off(first)
 }
 
 fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
     let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
+    // Where the clocks agree, an order by clocks surprises nobody.
+    let differs = |story| matches!(story, &StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
+    let clocks_differ = stories.values().any(differs);
     let (mut text, mut day) = (String::new(), String::new());
-    for Line { node, entry, sure } in lines {
+    for Line { node, entry, sure, .. } in lines {
         let time = Local::at(entry.at_ms);
         let (today, clock) = (time.date(), time.tenth());
         if day != today {
             let _ = writeln!(text, "{today}");
             day = today;
         }
-        let sign = if *sure { ' ' } else { '~' };
+        let sign = if clocks_differ && !sure { '~' } else { ' ' };
         let _ = writeln!(text, "{sign} {clock}  {:width$}  {}", node.as_str(), clean(&entry.text, 4000));
     }
     if lines.is_empty() {
         text.push_str("nothing has happened yet\n");
     }
-    if lines.iter().any(|line| !line.sure) {
-        text.push_str("~: the nodes did not hear each other then, so its place goes by their clocks\n");
+    if clocks_differ && lines.iter().any(|line| !line.sure) {
+        text.push_str("~: placed by the clocks, as if they had always differed as they do now\n");
     }
     for (node, story) in stories {
         let _ = match story {
             StoryOf::Unknown { why } => writeln!(text, "missing is the part of {node}: {}", clean(why, 1000)),
             StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
-                let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead" } else { "behind" });
-                writeln!(text, "the clock of {node} is {by} s {way} of ours")
+                let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
+                writeln!(text, "the clock of {node} is {by} s {way} ours")
             }
             StoryOf::Told { .. } => Ok(()),
         };

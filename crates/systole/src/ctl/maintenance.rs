@@ -7,12 +7,11 @@ use super::output::fail;
 use crate::exit;
 use crate::paths::Paths;
 use crate::time::{clock, ms, span};
-use crate::verdict::maintenance::sentence;
+use crate::verdict::maintenance::trouble;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::Ask;
-use systole_core::status::MaintenanceStatus;
+use systole_core::{Ask, Status};
 use systole_sys::wait::wall_ms;
 
 /// The other nodes have two seconds to confirm it.
@@ -57,7 +56,7 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
         Some(Word::Off) => act(Ask::EndMaintenance, paths),
         None if more => fail(exit::REFUSED, "refused: to begin one, say: systole maintenance on"),
         None => match Client::of(paths).ask(Look) {
-            Ok(seen) => report(Ok(told(seen.status.maintenance.as_ref()))),
+            Ok(seen) => report(Ok(told(&seen.status))),
             Err(error) => fail(exit::NO_DAEMON, error),
         },
     }
@@ -76,11 +75,11 @@ fn act(ask: Ask, paths: &Paths) -> ExitCode {
 }
 
 /// How it stands.
-fn told(maintenance: Option<&MaintenanceStatus>) -> String {
-    let Some(maintenance) = maintenance else {
+fn told(status: &Status) -> String {
+    let (Some(maintenance), Some(trouble)) = (&status.maintenance, trouble(status)) else {
         return "there is no maintenance; to begin one: systole maintenance on --for 1h".into();
     };
-    format!("{}\nit ends by itself in {}", sentence(maintenance), span(maintenance.left_ms))
+    format!("{}\nit ends by itself in {}", trouble.text, span(maintenance.left_ms))
 }
 
 /// A time as people write it: `90m`, `1h30m`, `1 h`, `1.5h`, and seconds where no unit stands.
@@ -152,15 +151,17 @@ mod tests {
 
     #[test]
     fn how_it_stands_is_said_with_its_end_and_the_way_out() {
-        assert!(told(None).contains("there is no maintenance"));
+        let mut status = crate::samples::status();
+        status.groups[0].name = Some("web".into());
+        assert!(told(&status).contains("there is no maintenance"));
         let beta = NodeName::new("beta").unwrap();
-        let maintenance = MaintenanceStatus {
+        let maintenance = systole_core::status::MaintenanceStatus {
             left_ms: 5_400_000,
-            groups: vec!["web".into()],
+            groups: vec![status.groups[0].key.clone()],
             why: "new cable".into(),
             unaware: vec![beta],
         };
-        let text = told(Some(&maintenance));
+        let text = told(&Status { maintenance: Some(maintenance), ..status });
         for word in
             ["maintenance of web until ", " (new cable): ", "beta does not heed it", "maintenance off", "1 h 30 min"]
         {

@@ -20,6 +20,7 @@ mod output;
 mod rehearse;
 mod restart;
 pub mod status;
+mod terminal;
 mod top;
 mod web;
 mod why;
@@ -72,7 +73,7 @@ enum Command {
     ///
     /// Exit status: 0 done, 1 refused or failed, with the reason, 3 no daemon runs here.
     #[command(alias = "t")]
-    Takeover(ask::WhichArgs),
+    Takeover(ask::TakeoverArgs),
     /// Move one group to a node, and wait until it runs there
     ///
     /// Exit status: 0 done, 1 refused or failed, with the reason, 3 no daemon runs here.

@@ -1,23 +1,24 @@
 //! `systole status`: asks the daemon of this machine and shows what it knows.
 //! Not here: the verdict (verdict), the page for people (page).
 
+mod groups;
 mod page;
 mod seen;
+mod table;
 #[cfg(test)]
 mod tests;
 
 use super::client::{Client, WithLevel};
-use super::output;
 use super::rehearse::level::of_files;
+use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::level::{Faults, ProtectionLevel};
 use crate::text::clean;
-use crate::verdict::worst;
+use crate::verdict::{with_names, worst};
 use clap::Args;
 pub use page::limit_words;
 pub use seen::Seen;
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
 /// What `status` takes.
@@ -40,7 +41,8 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     let text = if arguments.json {
         seen.json(&troubles, level.ok().and_then(|level| level.detail).as_ref())
     } else {
-        for_people(&seen, colour()) + &format!("\n{}\n", level.map_or_else(|why| why, |level| level.text))
+        let level = with_names(&level.map_or_else(|why| why, |level| level.text), &seen.status);
+        terminal::fit(&format!("{}\n{level}\n", for_people(&seen, terminal::colour())))
     };
     output::tell(&text, code)
 }
@@ -68,10 +70,4 @@ fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {
         eprintln!("systole: {why}");
     }
     ExitCode::from(exit::NO_DAEMON)
-}
-
-pub fn colour() -> bool {
-    std::io::stdout().is_terminal()
-        && std::env::var_os("NO_COLOR").is_none()
-        && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }

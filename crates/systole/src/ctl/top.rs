@@ -1,26 +1,27 @@
 //! `systole top`: the page of `status`, drawn again every second on the terminal.
 //! Not here: what the page shows (status).
 
+mod keys;
+
 use super::client::{Client, Look};
 use super::status;
+use super::terminal;
 use crate::exit;
 use crate::paths::Paths;
 use clap::Args;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
-use std::io::{IsTerminal, Read, Write, stdin, stdout};
+use keys::Key;
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
+use std::io::{IsTerminal, Write, stdin, stdout};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Hands gives up on heart after 2 s.
 const WITHIN: Duration = Duration::from_secs(3);
 /// Where a terminal does not say how large it is.
-const ROWS: usize = 24;
+const USUAL: (usize, usize) = (80, 24);
 /// A screen of its own, on which long lines are cut; and back to the one before.
 const ENTER: &str = "\x1b[?1049h\x1b[?7l\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?7h\x1b[?1049l";
-/// Ctrl-C, Ctrl-D and escape.
-const ENDS: [u8; 5] = [b'q', b'Q', 3, 4, 27];
 
 /// What `top` takes.
 #[derive(Debug, Clone, Args)]
@@ -28,7 +29,7 @@ pub struct TopArgs {
     /// Seconds between two pictures
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=3600))]
     every: u32,
-    /// End after so many pictures [default: at the key q]
+    /// End after this many pictures [default: at the key q]
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 }
@@ -40,12 +41,21 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
         return ExitCode::from(exit::REFUSED);
     }
     let _screen = Screen::enter();
-    let mut drawn = 0_u32;
+    let (mut drawn, mut first) = (0_u32, 0_usize);
     loop {
-        draw(&picture(paths));
+        let (text, next) = (picture(paths), Instant::now() + Duration::from_secs(arguments.every.into()));
+        let mut room = draw(&text, &mut first);
         drawn = drawn.saturating_add(1);
-        if arguments.count.is_some_and(|count| drawn >= count) || ended(arguments.every) {
+        if arguments.count.is_some_and(|count| drawn >= count) {
             return ExitCode::SUCCESS;
+        }
+        while let Some(key) = next.checked_duration_since(Instant::now()).and_then(keys::next) {
+            first = match key {
+                Key::Quit => return ExitCode::SUCCESS,
+                Key::Lines(by) => first.saturating_add_signed(by),
+                Key::Pages(by) => first.saturating_add_signed(by * room.cast_signed()),
+            };
+            room = draw(&text, &mut first);
         }
     }
 }
@@ -53,42 +63,30 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
 /// What is known now. A daemon that does not answer may be there again in the next moment.
 fn picture(paths: &Paths) -> String {
     match Client::of(paths).within(WITHIN).ask(Look) {
-        Ok(seen) => status::for_people(&seen, status::colour()),
+        Ok(seen) => status::for_people(&seen, terminal::colour()),
         Err(why) => format!("systole: {why}\n"),
     }
 }
 
-fn draw(text: &str) {
-    let rows = tcgetwinsize(stdout()).map_or(ROWS, |size| usize::from(size.ws_row)).max(2);
+/// Draws the verdict, and below it the other lines from `first` on, which is kept within the text. Gives how many of them fit.
+fn draw(text: &str, first: &mut usize) -> usize {
+    let (columns, rows) = terminal::size().unwrap_or(USUAL);
+    let text = terminal::wrap(text, columns);
+    let (others, room) = (text.lines().count().saturating_sub(1), rows.saturating_sub(2).max(1));
+    *first = others.saturating_sub(room).min(*first);
     let mut out = String::from("\x1b[H");
-    let lines: Vec<&str> = text.lines().collect();
-    let shown = if lines.len() < rows { lines.len() } else { rows - 1 };
-    for line in lines.iter().take(shown) {
-        // The rest of a longer line of the picture before goes.
-        out.extend([line, "\x1b[K\r\n"]);
+    for line in text.lines().take(1).chain(text.lines().skip(1 + *first).take(room)) {
+        // Erasing behind a full line would take its last letter.
+        out.extend([line, if terminal::width(line) < columns { "\x1b[K" } else { "" }, "\r\n"]);
     }
-    out += "\x1b[J";
-    if shown < lines.len() {
-        out += &format!("... {} lines more: systole status", lines.len() - shown);
+    out += "\x1b[0m\x1b[J";
+    if others > room {
+        out += &format!("{}-{} of {others}: arrows scroll, q ends", *first + 1, *first + room);
     }
     let mut to = stdout().lock();
     // A terminal that is gone ends the next wait.
     let _ = to.write_all(out.as_bytes()).and_then(|()| to.flush());
-}
-
-/// Waits for the next picture; true when somebody wants no more, or is gone.
-fn ended(every: u32) -> bool {
-    let input = stdin();
-    let mut waiting = [PollFd::new(&input, PollFlags::IN)];
-    let second = Timespec { tv_sec: every.into(), tv_nsec: 0 };
-    match poll(&mut waiting, Some(&second)) {
-        Ok(0) | Err(_) => false,
-        Ok(_) => {
-            let mut keys = [0; 16];
-            let count = input.lock().read(&mut keys).unwrap_or(0);
-            count == 0 || keys.iter().take(count).any(|key| ENDS.contains(key))
-        }
-    }
+    room
 }
 
 /// The terminal as it was before, given back when this is dropped.
@@ -98,7 +96,7 @@ impl Screen {
     fn enter() -> Screen {
         let before = tcgetattr(stdin()).ok();
         if let Some(mut now) = before.clone() {
-            // Keys are read one by one, Ctrl-C too: whoever ends gives the screen back first.
+            // Keys are read one by one, Ctrl-C too: the screen has to be given back before the end.
             now.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG);
             let _ = tcsetattr(stdin(), OptionalActions::Now, &now);
         }

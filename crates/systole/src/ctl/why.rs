@@ -13,7 +13,7 @@ use crate::paths::Paths;
 use crate::protocol::decision::{Mark, OfGroup, Record};
 use crate::protocol::{Finding, meant};
 use crate::text::clean;
-use crate::verdict::maintenance::sentence;
+use crate::verdict::maintenance::trouble;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -56,11 +56,11 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
     } else {
         page(&status, age_ms, &groups, &found.findings)
     };
-    output::tell(&text, 0)
+    output::tell(&if arguments.json { text } else { super::terminal::fit(&text) }, 0)
 }
 
 fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)], findings: &[Finding]) -> String {
-    let maintenance = status.maintenance.as_ref().map(|maintenance| clean(&sentence(maintenance), 1000) + ".\n\n");
+    let maintenance = trouble(status).map(|maintenance| clean(&maintenance.text, 1000) + ".\n\n");
     let old = telling::old(age_ms) + &maintenance.unwrap_or_default();
     if groups.is_empty() {
         return old + "haresources names no group.\n";

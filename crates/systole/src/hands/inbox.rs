@@ -15,7 +15,7 @@ use super::keys::Proves;
 use super::log::Log;
 use super::memory::Memory;
 use super::network::Neighbours;
-use super::news::Fact;
+use super::news::{Fact, Words};
 use super::notices::Notices;
 use super::pauses::Pauses;
 use super::record::Record;
@@ -28,7 +28,7 @@ use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{Event, Input, Message, NodeName};
+use systole_core::{Answer, Event, Input, Message, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -55,6 +55,7 @@ pub struct Inbox {
     /// Its process id.
     pub heart: u32,
     pub log: Log,
+    pub words: Words,
     pub asks: Asks,
     pub hooks: Hooks,
     pub memory: Memory,
@@ -189,7 +190,10 @@ impl Inbox {
             }
             ToHands::Log { level, text } => self.log.say(level, &text),
             ToHands::Found(finding) => self.found(finding),
-            ToHands::Answer { id, answer } => {
+            ToHands::Answer { id, mut answer } => {
+                if let Answer::Done { said: text } | Answer::Refused { why: text } = &mut answer {
+                    *text = self.words.plain(text);
+                }
                 if !self.asks.answered(id, answer) {
                     self.log.say(Level::Debug, &format!("Heart answered question {}, which nobody here asked.", id.0));
                 }

@@ -319,6 +319,7 @@ fn sit_down(
     let inbox = Inbox {
         heart: std::os::unix::process::parent_id(),
         log: log::Log::open(begin),
+        words: news::Words::new(&begin.configuration),
         asks: asks::Asks::new(std::process::id(), publish),
         hooks: hooks::Hooks::start(&begin.configuration, reporter.clone()),
         memory: memory::Memory::new(begin, reporter.clone()),

@@ -74,15 +74,10 @@ struct Names<'a> {
 
 impl Words {
     pub fn new(configuration: &Configuration) -> Words {
-        let word = |group: &systole_config::Group| {
-            let address =
-                || group.resources.iter().find_map(|resource| resource.address()).map(|spec| spec.ip.to_string());
-            group.name.clone().or_else(address).unwrap_or_else(|| group.key.clone())
-        };
-        let called = configuration.groups.iter().map(|group| (group.key.clone(), word(group)));
+        let called = systole_config::labels(&configuration.groups);
         let lines =
             configuration.groups.iter().map(|group| (group.key.clone(), (group.line.clone(), group.home.clone())));
-        Words { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called: called.collect() }
+        Words { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
     }
 
     /// Its name, else its first address, else its key.
@@ -92,13 +87,7 @@ impl Words {
 
     /// A sentence in which people's own words stand for the keys of groups.
     pub fn plain(&self, text: &str) -> String {
-        let ends = |c: char| c.is_whitespace() || ",;()".contains(c);
-        let word = |piece: &str| {
-            // A key has colons in it, and a sentence may end one.
-            let word = piece.trim_end_matches(|c| ends(c) || ":.".contains(c));
-            self.group(word).to_owned() + piece.strip_prefix(word).unwrap_or_default()
-        };
-        text.split_inclusive(ends).map(word).collect()
+        crate::text::renamed(text, |word| self.group(word))
     }
 
     /// Nothing for what tells people nothing.

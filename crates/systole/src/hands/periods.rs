@@ -2,23 +2,19 @@
 //! Not here: what counts as a period (systole-core, observer).
 
 use super::keeping::Keeping;
-use crate::state::{Directory, Found, Store, Writer};
+use crate::state::{self, Directory, Store, Writer};
 use std::path::Path;
 use systole_core::observer::Periods;
 
 const FILE: &str = "periods";
 
-fn store(run_dir: &Path) -> Store<Directory> {
-    Store::new(Directory::new(run_dir), Writer::Hands)
-}
-
 /// A missing or damaged file only makes `status` say "at least".
 pub fn read(run_dir: &Path) -> Option<Periods> {
-    let Found::Bytes(bytes) = store(run_dir).read(FILE) else { return None };
-    serde_json::from_slice(&bytes).ok()
+    state::left(run_dir, FILE)
 }
 
 /// For the same reason a failed write is reported to nobody.
 pub fn keeping(run_dir: &Path) -> Keeping {
-    Keeping::start(store(run_dir), FILE, "periods cannot be kept", tokio::sync::mpsc::unbounded_channel().0)
+    let store = Store::new(Directory::until_boot(run_dir), Writer::Hands);
+    Keeping::start(store, FILE, "periods cannot be kept", tokio::sync::mpsc::unbounded_channel().0)
 }

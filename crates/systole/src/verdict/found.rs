@@ -10,7 +10,10 @@ use systole_core::Status;
 /// begins here.
 pub fn troubles(status: &Status, age_ms: u64, found: &Found) -> Vec<Trouble> {
     let mut all = super::troubles(status, age_ms);
-    let code = |finding: &Finding| if finding.remark { 0 } else { exit::DEGRADED };
-    all.extend(found.findings.iter().map(|finding| Trouble { code: code(finding), text: finding.text.clone() }));
+    all.extend(found.findings.iter().map(|Finding { text, group, remark, .. }| Trouble {
+        code: if *remark { 0 } else { exit::DEGRADED },
+        text: if group.is_some() { super::with_names(text, status) } else { text.clone() },
+    }));
+    all.sort_by_key(|trouble| std::cmp::Reverse(trouble.code));
     all
 }

@@ -29,7 +29,7 @@ fn lines_that_differ_are_shown_on_both_nodes() {
     let (code, text) = diff(&pair.beta);
     assert!(code == Some(1) && text.contains("- ha.cf: deadtime 3\n"), "{code:?} {text}");
     let page = pair.alpha.systole(&["status"]).out;
-    assert!(page.contains("the files of node beta differ from ours: systole diff shows where"), "{page}");
+    assert!(page.contains("the configuration of node beta differs from ours: systole diff shows where"), "{page}");
     assert!(!text.contains("a-secret-of-the-test"));
     let none = pair.beta.systole(&["diff", "--json"]);
     let value: serde_json::Value = serde_json::from_str(&none.out).unwrap();

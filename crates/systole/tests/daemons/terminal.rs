@@ -1,6 +1,7 @@
 //! What a person reads in a terminal at night, from real daemons: names, since when, what is waited for, the history.
 //! Not here: notices (night), the page (web).
-use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair};
+use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair, signal};
+use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// When the present period of the first group began, if that node knows it exactly: between these two moments.
@@ -34,4 +35,115 @@ fn since_when_outlives_the_daemon_and_reaches_a_node_that_comes_later() {
     let shown = pair.beta.shown();
     assert_eq!(shown["groups"][0]["name"], "Büro Süd");
     assert_eq!(shown["nodes"][0]["version"], shown["version"]);
+    assert_eq!(pair.beta.systole(&["move", "BÜRO SÜD", "beta"]).out, "Büro Süd runs on beta\n");
+    let page = says(&pair, &pair.beta, "  Büro Süd  on beta  home alpha  since ");
+    assert!(!page.contains("IPaddr2"), "{page}");
+}
+
+/// Waits until `status` has these words, and gives the page.
+fn says(pair: &Pair, member: &Member, words: &str) -> String {
+    let mut page = String::new();
+    pair.wait(words, |_| {
+        page = member.systole(&["status"]).out;
+        Ok(page.contains(words))
+    });
+    println!("{page}");
+    page
+}
+
+#[test]
+fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
+    let mut pair = pair("off", &format!("{HARESOURCES}#@ name=shop\n"));
+    pair.edit(|ha_cf| ha_cf.replace("initdead 4", "initdead 600").replace("serial /dev/ttyS0\n", ""));
+    pair.beta.start();
+    let until = ", unless alpha is heard; if you know that alpha is off: systole takeover --now";
+    assert!(says(&pair, &pair.beta, until).contains("down for at least"));
+    let waited = pair.beta.systole(&["takeover", "--timeout", "3"]);
+    assert!(waited.err.starts_with("shop waits: this node takes it at ") && waited.err.contains(until), "{waited:?}");
+    assert_eq!(pair.beta.systole(&["takeover", "--now"]).out, "shop runs on beta\n");
+    pair.settled("beta");
+
+    // This operator is wrong: beta is on, and only not heard.
+    let from = Instant::now();
+    pair.edit(|ha_cf| ha_cf.replace("udpport 694", "udpport 695"));
+    pair.alpha.start();
+    says(&pair, &pair.alpha, "unless beta is heard");
+    let refused = pair.alpha.systole(&["takeover", "--now"]);
+    assert!(refused.code() == Some(1) && refused.err.contains("address"), "{refused:?}");
+    pair.undisturbed("beta", from);
+}
+
+/// Each start succeeds, and the second check after it fails.
+const FLAKY: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/flaky ;;\nstop) rm -f /run/flaky ;;\n\
+                     status) [ -e /run/broken ] && find /run -name flaky ! -newermt '-1.9 seconds' -delete\n\
+                     [ -e /run/flaky ] && echo running || echo stopped ;;\nesac\n";
+
+#[test]
+fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
+    let mut pair = pair("off", "alpha 192.168.1.236/24/eth0 flaky\n#@ name=web shop\n#@ flaky: monitor=1s\n");
+    pair.write("resource.d/flaky", FLAKY, 0o755);
+    pair.alpha.start();
+    says(&pair, &pair.alpha, "web shop  on alpha");
+    pair.alpha.sh("touch /run/broken");
+    let runs = || pair.alpha.said().matches("acquisition completed. (192").count();
+    pair.wait("a loop", |_| Ok(runs() >= 4));
+    let down = began(&pair.alpha).unwrap();
+    pair.wait("two more rounds", |pair| {
+        let status = pair.alpha.systole(&["status"]);
+        assert!(status.code() == Some(2) && status.out.contains("down for"), "{status:?}");
+        Ok(runs() >= 6)
+    });
+    knows(&pair, &pair.alpha, down);
+    assert!(says(&pair, &pair.alpha, "this node tries again at ").contains("systole cleanup 'web shop'"));
+    pair.alpha.sh("rm /run/broken; systole cleanup 'web shop'");
+    says(&pair, &pair.alpha, "web shop  on alpha");
+    let history = pair.alpha.systole(&["history"]).out;
+    println!("{history}");
+    assert!(history.contains(" times so far)"));
+}
+
+#[test]
+fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
+    let lines: String = (110..160).map(|n| format!("alpha 192.168.1.{n}/24/eth0\n#@ name=site{n}\n")).collect();
+    let mut pair = pair("off", &lines);
+    pair.edit(|ha_cf| ha_cf.replace("serial /dev/ttyS0\n", ""));
+    pair.alpha.start();
+    says(&pair, &pair.alpha, "50 groups  on alpha");
+    pair.beta.start();
+    let page = says(&pair, &pair.beta, "50 groups  on alpha  at home  since ");
+    assert!(page.lines().count() < 24 && page.matches("site142").count() == 1);
+    pair.both_active();
+    pair.alpha.power_cut();
+    says(&pair, &pair.beta, "50 groups  on beta");
+    let history = pair.beta.systole(&["history", "--last", "5"]).out;
+    println!("{history}");
+    let story = ["alpha is dead: ", "47 more) runs on beta", "alpha is dead, or out of reach"];
+    assert!(story.map(|words| history.find(words).unwrap()).is_sorted());
+
+    let on_a_phone = |keys: &str, command: &str| {
+        let typed = format!("rm -f /run/keys; mkfifo /run/keys; exec 3<>/run/keys; printf '{keys}' >&3");
+        pair.beta
+            .sh(&format!("{typed}; LC_ALL=C NO_COLOR=1 script -qc 'stty cols 40 rows 12; {command}' /dev/null <&3"))
+    };
+    let narrow = on_a_phone("", "systole status; systole history");
+    println!("{narrow}");
+    assert!(narrow.is_ascii() && narrow.lines().all(|line| line.len() <= 40));
+    assert!((110..160).all(|n| narrow.contains(&format!("site{n}"))), "a name is cut");
+    let scrolled = on_a_phone("\\033[B\\033[B\\033[Fq", "systole top");
+    assert!(scrolled.contains("3-12 of ") && scrolled.contains("Links of this node"), "{scrolled}");
+}
+
+#[test]
+fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
+    let mut pair = pair("off", HARESOURCES);
+    pair.up();
+    pair.browse(Duration::from_secs(5)).unwrap();
+    // Its main process goes on, so it does not stand still.
+    let apache = pair.alpha.apache();
+    signal(&apache[1..], Signal::STOP);
+    let page = says(&pair, &pair.alpha, "apache2 runs, but not as it should: no answer from ");
+    assert!(page.contains("alpha: degraded"));
+    signal(&apache[1..], Signal::CONT);
+    says(&pair, &pair.alpha, "everything is fine");
+    assert!(pair.alpha.apache().contains(&apache[0]), "{}", pair.logs());
 }

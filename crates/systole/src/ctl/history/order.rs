@@ -11,6 +11,8 @@ use systole_core::NodeName;
 pub struct Line<'a> {
     pub node: &'a NodeName,
     pub entry: &'a Entry,
+    /// When it happened by this node's clock.
+    pub ours_ms: u64,
     /// Its place goes by what was heard, not by clocks.
     pub sure: bool,
 }
@@ -45,7 +47,8 @@ pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
         let Some(rest) = rests.get_mut(next) else { return lines };
         let Some((entry, after)) = rest.entries.split_first() else { return lines };
         rest.entries = after;
-        lines.push(Line { node: rest.node, entry, sure: free.len() == 1 });
+        let ours_ms = entry.at_ms.saturating_sub_signed(rest.ahead_ms);
+        lines.push(Line { node: rest.node, entry, ours_ms, sure: free.len() == 1 });
     }
 }
 

@@ -69,3 +69,13 @@ fn a_node_that_was_set_up_anew_and_one_that_is_silent_hide_nothing() {
     let object: serde_json::Value = serde_json::from_str(&object(&stories, &lines)).unwrap();
     assert_eq!((&object["events"][0]["text"], &object["nodes"][1]["node"]), (&"alpha is new".into(), &"beta".into()));
 }
+
+#[test]
+fn the_usual_page_begins_with_the_cause_also_where_an_older_node_has_a_line_for_each_group() {
+    let told =
+        |n| entry(n, if n == 0 { 0 } else { 60_000 + n }, if n == 1 { "beta is dead" } else { "x" }, ("beta", 0));
+    let stories =
+        BTreeMap::from([(node("alpha"), StoryOf::Told { ahead_ms: 0, entries: (0..52).map(told).collect() })]);
+    assert_eq!(newest(&stories, None)[0].entry.text, "beta is dead");
+    assert_eq!(newest(&stories, Some(5)).len(), 5);
+}

@@ -1,23 +1,18 @@
-//! The page of `systole status` for people: the verdict, what is amiss, then groups, nodes, links, media, ping nodes.
+//! The page of `systole status` for people: the verdict, what is amiss, then groups, nodes, links, ping nodes.
 //! Not here: what counts as amiss (verdict).
 
+use super::groups::groups;
+use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, paint, plain, table};
+use crate::ctl::terminal;
 use crate::exit;
 use crate::text::clean;
 use crate::time::span;
-use crate::verdict::{FRESH_MS, Trouble, word, worst};
+use crate::verdict::{FRESH_MS, Trouble, headline, worst};
 use std::fmt::Write as _;
 use systole_config::Protection;
-use systole_core::status::{GroupStatus, Named, NodeStatus, PingStatus, Verdict};
-use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, NodeState, Power, Status, Warmth};
-
-const GREEN: &str = "32";
-const YELLOW: &str = "33";
-const RED: &str = "1;31";
-const BOLD: &str = "1";
-const DIM: &str = "2";
-
-/// A cell: its text and its colour, empty for none.
-type Cell = (String, &'static str);
+use systole_core::status::{Named, NodeStatus, PingStatus, Verdict};
+use systole_core::{NodeState, Power, Status};
+use systole_sys::wait::wall_ms;
 
 /// The whole page.
 pub fn page(
@@ -32,17 +27,7 @@ pub fn page(
     if let Some(protection) = protection {
         guard(&mut out, protection, colour);
     }
-    table(&mut out, "Groups", status.groups.iter().map(|g| group(g, status)).collect(), colour);
-    for group in status.groups.iter().filter(|g| !g.why.is_empty()) {
-        let _ = writeln!(
-            out,
-            "    {}",
-            paint(&format!("{}: {}", clean(&group.key, 200), clean(&group.why, 1000)), DIM, colour)
-        );
-    }
-    for group in &status.groups {
-        warm(&mut out, group, status, colour);
-    }
+    groups(&mut out, status, wall_ms().saturating_sub(age_ms), colour);
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);
     for node in &status.nodes {
         silence(&mut out, node, colour);
@@ -53,26 +38,24 @@ pub fn page(
         let power = medium.power.map(|power| power_words(power, medium.proven)).unwrap_or_default();
         vec![plain(&medium.link.0, ""), state, plain(&[&medium.detail, power].concat(), DIM)]
     });
-    table(&mut out, "Media of this node", media.collect(), colour);
+    table(&mut out, "Links of this node", media.collect(), colour);
     table(&mut out, "Ping nodes", status.pings.iter().map(ping).collect(), colour);
     out
 }
 
 fn head(out: &mut String, status: &Status, age_ms: u64, troubles: &[Trouble], colour: bool) {
-    let code = worst(troubles);
-    let (tone, verdict) = match code {
-        0 if troubles.iter().any(Trouble::is_doubt) => (YELLOW, "not everything is watched"),
-        0 => (GREEN, "everything is fine"),
-        exit::DEGRADED => (YELLOW, word(code)),
-        _ => (RED, word(code)),
+    let tone = match worst(troubles) {
+        0 if !troubles.iter().any(Trouble::is_doubt) => GREEN,
+        0 | exit::DEGRADED => YELLOW,
+        _ => RED,
     };
     let age = if age_ms < FRESH_MS { "answered just now".to_owned() } else { format!("answer {} old", span(age_ms)) };
     let _ = writeln!(
         out,
         "{} {}: {}   {}",
-        paint("●", tone, colour),
+        paint(if terminal::is_utf8() { "●" } else { "*" }, tone, colour),
         paint(status.node.as_str(), BOLD, colour),
-        paint(verdict, tone, colour),
+        paint(headline(troubles), tone, colour),
         paint(&format!("({age})"), DIM, colour)
     );
     for trouble in troubles {
@@ -81,7 +64,7 @@ fn head(out: &mut String, status: &Status, age_ms: u64, troubles: &[Trouble], co
     }
 }
 
-/// What frames prove: a quiet line when only who has the key is heard, a loud one otherwise. No trouble of this moment,
+/// What frames prove: a quiet line when only holders of the key are heard, a loud one otherwise. No trouble of this moment,
 /// so the verdict stays.
 fn guard(out: &mut String, protection: &Protection, colour: bool) {
     let (sign, text, tone) = match protection.open() {
@@ -92,89 +75,17 @@ fn guard(out: &mut String, protection: &Protection, colour: bool) {
     let _ = writeln!(out, "  {} {text}", paint(sign, tone, colour));
 }
 
-fn group(group: &GroupStatus, status: &Status) -> Vec<Cell> {
-    let mine = group.owners.contains(&status.node);
-    // Where a stop failed it is not served from, whatever is left there.
-    let serving: Vec<_> = group.owners.iter().filter(|node| !group.blocked_on.contains(node)).cloned().collect();
-    let owner = match (serving.as_slice(), group.here) {
-        (_, ClaimState::Blocked) => plain("BLOCKED here", RED),
-        ([], _) if !group.blocked_on.is_empty() => plain(&format!("a stop failed on {}", blocked(group)), RED),
-        ([], _) if matches!(group.elsewhere, Some(Elsewhere::Answers { .. })) => plain("on another machine", YELLOW),
-        ([], ClaimState::Want) => plain("nobody yet, wanted here", YELLOW),
-        ([], _) if group.elsewhere.is_some() => plain("on no node that is heard", RED),
-        ([], _) => plain("nobody", RED),
-        ([one], _) => plain(&format!("on {one}"), GREEN),
-        (many, _) => {
-            let names: Vec<&str> = many.iter().map(|node| node.as_str()).collect();
-            plain(&format!("on {} AT ONCE", names.join(" and ")), RED)
-        }
-    };
-    let home =
-        if group.owners.first() == Some(&group.home) { "at home".into() } else { format!("home {}", group.home) };
-    let home = if group.follows.is_some() { "follows a leader".to_owned() } else { home };
-    let here = match group.here {
-        ClaimState::Starting => plain("starting here", YELLOW),
-        ClaimState::Stopping => plain("stopping here", YELLOW),
-        ClaimState::Blocked => plain("may still run here", RED),
-        ClaimState::Running if !mine => plain("running here", GREEN),
-        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => plain("does not lead", DIM),
-        _ => fitness(group.fitness, mine),
-    };
-    let since = format!("for {}", span(group.since_ms));
-    vec![plain(&group.key, BOLD), owner, plain(&home, DIM), plain(&since, ""), here]
-}
-
-/// The nodes where a stop of it failed.
-fn blocked(group: &GroupStatus) -> String {
-    let names: Vec<&str> = group.blocked_on.iter().map(|node| node.as_str()).collect();
-    names.join(" and ")
-}
-
-/// Where its warm services run, on a line of its own.
-fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
-    let Some(warm) = &group.warm else { return };
-    let mine = group.here.runs();
-    let here = match warm.here {
-        _ if mine => ("serves", GREEN),
-        Warmth::Warm => ("ready", GREEN),
-        Warmth::Warming => ("starting", YELLOW),
-        Warmth::Unknown => ("not known", YELLOW),
-        Warmth::Cooling => ("stopping", YELLOW),
-        Warmth::Cold => ("not running", RED),
-        Warmth::Stuck => ("does not stop", RED),
-    };
-    let other = |(name, ready): &(NodeName, bool)| match ready {
-        _ if group.owners.contains(name) => (name.to_string(), "serves", GREEN),
-        true => (name.to_string(), "ready", GREEN),
-        false => (name.to_string(), "cannot take it", RED),
-    };
-    let all = std::iter::once((status.node.to_string(), here.0, here.1)).chain(warm.others.iter().map(other));
-    let words: Vec<String> =
-        all.map(|(name, word, tone)| format!("{}: {}", clean(&name, 200), paint(word, tone, colour))).collect();
-    let _ = writeln!(out, "    {} {}", paint("warm on every node:", DIM, colour), words.join(", "));
-}
-
-/// Whether this node could take it; of no interest where it runs and is well.
-fn fitness(fitness: Fitness, mine: bool) -> Cell {
-    match fitness {
-        Fitness::Fit if mine => plain("", ""),
-        Fitness::Fit => plain("ready to run here", DIM),
-        Fitness::NoCarrier => plain("no carrier here", YELLOW),
-        Fitness::Failed => plain("failed here", RED),
-        Fitness::Unable => plain("cannot run here", YELLOW),
-    }
-}
-
 fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
     let tone = match node.state {
         NodeState::Active | NodeState::Ping => GREEN,
         NodeState::Up | NodeState::Init => YELLOW,
         NodeState::Dead => RED,
     };
-    let speaks = match node.systole {
-        Some(true) => "Systole",
-        Some(false) => "Heartbeat",
-        None => "not heard yet",
+    let speaks = match (node.systole, &node.version) {
+        (Some(true), Some(version)) => &format!("Systole {version}"),
+        (Some(true), None) => "Systole",
+        (Some(false), _) => "Heartbeat",
+        (None, _) => "not heard yet",
     };
     let mut said = Vec::new();
     if node.me {
@@ -195,9 +106,8 @@ fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
         _ => {}
     }
     if node.same_configuration == Some(false) {
-        said.push("other files than ours".into());
+        said.push("another configuration than ours".into());
     }
-    let speaks = if node.me { "Systole" } else { speaks };
     vec![
         plain(node.name.as_str(), BOLD),
         plain(node.state.as_str(), tone),
@@ -235,7 +145,8 @@ pub fn limit_words(verdict: Verdict) -> &'static str {
 
 /// How long that node may be silent, what was seen of it, and what should be changed.
 fn silence(out: &mut String, node: &NodeStatus, colour: bool) {
-    let Some(silence) = &node.silence else { return };
+    // Before its first beat initdead counts, and nothing was observed.
+    let Some(silence) = node.silence.as_ref().filter(|_| node.last_beat_ms.is_some()) else { return };
     let why = limit_words(silence.verdict);
     let mut said = format!("{}: dead after {} ({why})", node.name, exact(silence.verdict_ms));
     let _ = write!(said, "; worst gap {} in {}", exact(silence.worst_gap_ms), span(silence.watched_s * 1000));
@@ -269,36 +180,4 @@ fn ping(ping: &PingStatus) -> Vec<Cell> {
     let state = if ping.alive { plain("answers", GREEN) } else { plain("dead", RED) };
     let age = ping.last_answer_ms.map_or_else(|| "never answered".into(), |ms| format!("last answer {} ago", span(ms)));
     vec![plain(ping.name.as_str(), BOLD), state, plain(&age, "")]
-}
-
-fn plain(text: &str, tone: &'static str) -> Cell {
-    (clean(text, 200), tone)
-}
-
-/// Rows in aligned columns under a heading; nothing at all without rows.
-fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) {
-    if rows.is_empty() {
-        return;
-    }
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let wide =
-        |n: usize| rows.iter().filter_map(|row| row.get(n)).map(|(text, _)| text.chars().count()).max().unwrap_or(0);
-    let widths: Vec<usize> = (0..columns).map(wide).collect();
-    let _ = writeln!(out, "\n{}", paint(title, BOLD, colour));
-    for row in &rows {
-        let mut line = String::new();
-        let mut blanks = 2;
-        for ((text, tone), width) in row.iter().zip(&widths).filter(|(_, width)| **width > 0) {
-            if !text.is_empty() {
-                let _ = write!(line, "{}{}", " ".repeat(blanks), paint(text, tone, colour));
-                blanks = 0;
-            }
-            blanks += width - text.chars().count() + 2;
-        }
-        let _ = writeln!(out, "{line}");
-    }
-}
-
-fn paint(text: &str, tone: &str, colour: bool) -> String {
-    if colour && !tone.is_empty() { format!("\x1b[{tone}m{text}\x1b[0m") } else { text.to_owned() }
 }

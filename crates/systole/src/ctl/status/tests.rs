@@ -10,7 +10,7 @@ use crate::time::span;
 use crate::verdict::{troubles, worst};
 use serde_json::json;
 use systole_config::{KeyName, Method, Protection};
-use systole_core::status::{FollowStatus, MaintenanceStatus, Named, PingStatus, SilenceStatus, Verdict};
+use systole_core::status::{FollowStatus, MaintenanceStatus, Named, Period, PingStatus, SilenceStatus, Verdict};
 use systole_core::{
     Answer, ClaimState, Elsewhere, Fitness, Lead, LinkName, NodeName, NodeState, Status, WarmStatus, Warmth,
 };
@@ -24,7 +24,7 @@ fn seen(status: &Status, age_ms: u64) -> Seen {
 #[test]
 fn each_picture_has_its_exit_status() {
     type Change = fn(&mut Status);
-    let table: [(&str, Change, u8, &str); 24] = [
+    let table: [(&str, Change, u8, &str); 25] = [
         ("fine", |_| {}, 0, ""),
         (
             "maintenance",
@@ -62,6 +62,7 @@ fn each_picture_has_its_exit_status() {
         ("two owners", |s| s.groups[0].owners.push(NodeName::new("beta").unwrap()), 1, "held by 2 nodes at once"),
         ("ping node", |s| s.pings[0].alive = false, 1, "ping node 192.168.1.100 does not answer"),
         ("hands", |s| s.hands = false, 1, "heart starts it again"),
+        ("a try", |s| s.groups[0].starting.push(s.node.clone()), 2, "is not up yet: alpha is trying"),
         ("nobody", |s| s.groups[0].owners.clear(), 2, "runs nowhere"),
         (
             "served elsewhere",
@@ -167,6 +168,23 @@ fn where_a_service_is_warm_is_on_the_page_and_so_is_a_failed_stop_of_another_nod
 }
 
 #[test]
+fn many_groups_with_one_trouble_share_its_sentence_and_stand_first() {
+    let mut picture = status();
+    picture.groups = vec![picture.groups[0].clone(); 50];
+    for (n, group) in picture.groups.iter_mut().enumerate() {
+        group.name = Some(format!("g{n}"));
+        group.owners.retain(|_| n < 30);
+    }
+    let text = page(&picture, 0, &troubles(&picture, 0), None, false);
+    assert!(
+        text.contains(
+            "! g30 (and g31, g32 and 17 more) runs nowhere; what keeps it: systole why\n\nGroups\n  20 groups"
+        ),
+        "{text}"
+    );
+}
+
+#[test]
 fn the_worst_comes_first() {
     let mut picture = status();
     picture.nodes[1].state = NodeState::Dead;
@@ -187,35 +205,38 @@ fn what_may_be_dead_unseen_is_not_called_fine() {
     ] {
         seen.found.findings = vec![Detail::Service(service).into()];
         let text = for_people(&seen, false);
-        assert!(text.starts_with(&format!("● alpha: {verdict} ")) && worst(&seen.troubles()) == code, "{text}");
+        assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&seen.troubles()) == code, "{text}");
     }
     assert!(seen.json(&seen.troubles(), None).contains("\"not_watched\": [\n    \"shop\""));
 }
 
 #[test]
 fn the_page_of_a_healthy_pair() {
-    let picture = status();
+    let mut picture = status();
+    picture.groups[0].name = Some("shop".into());
+    picture.groups[0].period = Some(Period { on: Some(picture.node.clone()), for_ms: 7_500_000, exact: false });
+    picture.nodes[1].version = Some("0.2.0".into());
     let text = page(&picture, 12, &troubles(&picture, 12), None, false);
     let expected = "\
 ● alpha: everything is fine   (answered just now)
 
 Groups
-  IPaddr2::192.168.1.236/24/eth0:0  on alpha  at home  for 2 h 5 min
-    IPaddr2::192.168.1.236/24/eth0:0: home node and beta agreed
+  shop  on alpha  at home  for at least 2 h 5 min
+    home node and beta agreed
 
 Nodes
-  alpha  active  Systole  this node, up for 3 d 4 h
-  beta   active  Systole  last beat 0.4 s ago, hears us
+  alpha  active  Systole        this node, up for 3 d 4 h
+  beta   active  Systole 0.2.0  last beat 0.4 s ago, hears us
 
 Links
   beta:eth0        up  last beat 0.4 s ago
   beta:/dev/ttyS0  up  last beat 0.9 s ago
 
-Media of this node
+Links of this node
   eth0        open  broadcast, port 694
   /dev/ttyS0  open  19200 baud
 ";
-    assert_eq!(text, expected);
+    assert_eq!(text.replacen('*', "●", 1), expected);
 }
 
 #[test]

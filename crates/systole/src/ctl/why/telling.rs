@@ -26,8 +26,12 @@ pub fn old(age_ms: u64) -> String {
 /// Everything about one group.
 pub fn group(group: &GroupStatus, known: Option<&OfGroup>, findings: &[Finding], status: &Status) -> String {
     let mut out = String::new();
-    let (key, why, since) = (clean(&group.key, 200), clean(&group.why, LONG), span(group.since_ms));
     let me = &status.node;
+    let name = group.name.as_ref().filter(|name| !group.key.contains(*name));
+    let key = clean(&name.map_or_else(|| group.key.clone(), |name| format!("{} ({name})", group.key)), 400);
+    // Our own standing is no older than this daemon; the period may be.
+    let period = group.period.as_ref().filter(|period| period.on.as_ref() == Some(me) || !group.here.is_held());
+    let (why, since) = (clean(&group.why, LONG), span(period.map_or(0, |period| period.for_ms).max(group.since_ms)));
     let others: Vec<&str> = group.owners.iter().filter(|owner| *owner != me).map(|owner| owner.as_str()).collect();
     let _ = match (group.here, others.as_slice()) {
         (ClaimState::Running, _) => writeln!(out, "{key} runs here, on {me}, for {since}: {why}."),

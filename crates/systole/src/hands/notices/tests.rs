@@ -329,11 +329,12 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
     let group = status.groups[0].clone();
     let other = |number: usize| {
         let key = format!("IPaddr2::10.9.{}.{}/24/eth0:{number}", number / 200, number % 200);
-        systole_core::status::GroupStatus { key, owners: Vec::new(), ..group.clone() }
+        // Each has a trouble of its own, so they share no sentence.
+        systole_core::status::GroupStatus { left_failed: Some(key.clone()), key, owners: Vec::new(), ..group.clone() }
     };
     status.groups = (0..600).map(other).collect();
     let found = crate::protocol::Found::default();
     let notice = compose::notice(&Telling::default(), Some(&status), &found, &words("alpha"), 0);
     assert!(notice.title.contains(" and 598 more are down"), "{}", notice.title);
-    assert!(notice.text.contains("and 570 more") && serde_json::to_string(&notice).unwrap().len() < 50_000);
+    assert!(notice.text.contains("and 1170 more") && serde_json::to_string(&notice).unwrap().len() < 50_000);
 }

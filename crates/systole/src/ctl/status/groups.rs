@@ -1,0 +1,136 @@
+//! The groups on the status page. Each is named once; among many, those that stand alike share a row.
+//! Not here: what is amiss with them (verdict).
+
+use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, aligned, paint, plain};
+use crate::text::clean;
+use crate::verdict::{joined, since};
+use std::fmt::Write as _;
+use systole_core::status::GroupStatus;
+use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, Status, Warmth};
+
+/// Up to this many groups have a row each.
+const FEW: usize = 6;
+/// Periods that began within this time share a row, which shows the shortest.
+const TOGETHER_MS: u64 = 60_000;
+
+/// Groups that stand alike; at least one.
+struct Row<'a> {
+    groups: Vec<&'a GroupStatus>,
+    cells: [Cell; 3],
+    /// Lines below it.
+    notes: String,
+}
+
+/// `now_ms`: when the status was taken.
+pub fn groups(out: &mut String, status: &Status, now_ms: u64, colour: bool) {
+    let mut rows: Vec<Row<'_>> = Vec::new();
+    for group in &status.groups {
+        let (cells, mut notes) = (cells(group, status), String::new());
+        if !group.why.is_empty() {
+            let _ = writeln!(notes, "    {}", paint(&clean(&group.why, 1000), DIM, colour));
+        }
+        warm(&mut notes, group, status, colour);
+        let alike = |row: &&mut Row<'_>| {
+            row.cells == cells && row.notes == notes && age(row.groups[0]).abs_diff(age(group)) < TOGETHER_MS
+        };
+        match rows.iter_mut().find(alike).filter(|_| status.groups.len() > FEW) {
+            Some(row) => row.groups.push(group),
+            None => rows.push(Row { groups: vec![group], cells, notes }),
+        }
+    }
+    rows.sort_by_key(|row| row.groups[0].serving(&status.node).next().is_some());
+    if !rows.is_empty() {
+        let _ = writeln!(out, "\n{}", paint("Groups", BOLD, colour));
+    }
+    let cells: Vec<_> = rows.iter().map(|row| row.all_cells(now_ms)).collect();
+    for (line, row) in aligned(&cells, colour).zip(&rows) {
+        *out += &line;
+        if row.groups.len() > 1 {
+            let names: Vec<String> = row.groups.iter().map(|group| clean(group.label(), 200)).collect();
+            let _ = writeln!(out, "    {}", names.join(", "));
+        }
+        *out += &row.notes;
+    }
+}
+
+fn age(group: &GroupStatus) -> u64 {
+    group.period.as_ref().map_or(0, |period| period.for_ms)
+}
+
+impl Row<'_> {
+    fn all_cells(&self, now_ms: u64) -> Vec<Cell> {
+        let name = match &self.groups[..] {
+            [one] => one.label().to_owned(),
+            many => format!("{} groups", many.len()),
+        };
+        let since = self.groups.iter().min_by_key(|group| age(group)).and_then(|group| since(group, now_ms));
+        let [owner, home, here] = self.cells.clone();
+        vec![plain(&name, BOLD), owner, home, plain(&since.unwrap_or_default(), ""), here]
+    }
+}
+
+/// Where it runs, its home, and how it stands on this node.
+fn cells(group: &GroupStatus, status: &Status) -> [Cell; 3] {
+    let serving: Vec<_> = group.serving(&status.node).collect();
+    let owner = match (serving.as_slice(), group.here) {
+        (_, ClaimState::Blocked) => plain("BLOCKED here", RED),
+        ([], _) if !group.blocked_on.is_empty() => {
+            plain(&format!("a stop failed on {}", joined(&group.blocked_on)), RED)
+        }
+        ([], _) if group.left_failed.is_some() => plain("failed here", RED),
+        ([], _) if !group.owners.is_empty() => plain(&format!("starting on {}", joined(&group.owners)), YELLOW),
+        ([], _) if matches!(group.elsewhere, Some(Elsewhere::Answers { .. })) => plain("on another machine", YELLOW),
+        ([], ClaimState::Want) => plain("nobody yet", RED),
+        ([], _) if group.elsewhere.is_some() => plain("on no node that is heard", RED),
+        ([], _) => plain("nobody", RED),
+        ([one], _) => plain(&format!("on {one}"), GREEN),
+        (many, _) => plain(&format!("on {} AT ONCE", joined(many.iter().copied())), RED),
+    };
+    let home = match group.follows {
+        Some(_) => "follows a leader".to_owned(),
+        None if group.owners.first() == Some(&group.home) => "at home".to_owned(),
+        None => format!("home {}", group.home),
+    };
+    let here = match group.here {
+        ClaimState::Stopping => plain("stopping here", YELLOW),
+        ClaimState::Blocked => plain("may still run here", RED),
+        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => plain("does not lead", DIM),
+        _ => fitness(group.fitness, group.owners.contains(&status.node)),
+    };
+    [owner, plain(&home, DIM), here]
+}
+
+/// Where its warm services run, on a line of its own.
+fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
+    let Some(warm) = &group.warm else { return };
+    let mine = group.here.runs();
+    let here = match warm.here {
+        _ if mine => ("serves", GREEN),
+        Warmth::Warm => ("ready", GREEN),
+        Warmth::Warming => ("starting", YELLOW),
+        Warmth::Unknown => ("not known", YELLOW),
+        Warmth::Cooling => ("stopping", YELLOW),
+        Warmth::Cold => ("not running", RED),
+        Warmth::Stuck => ("does not stop", RED),
+    };
+    let other = |(name, ready): &(NodeName, bool)| match ready {
+        _ if group.owners.contains(name) => (name.to_string(), "serves", GREEN),
+        true => (name.to_string(), "ready", GREEN),
+        false => (name.to_string(), "cannot take it", RED),
+    };
+    let all = std::iter::once((status.node.to_string(), here.0, here.1)).chain(warm.others.iter().map(other));
+    let words: Vec<String> =
+        all.map(|(name, word, tone)| format!("{}: {}", clean(&name, 200), paint(word, tone, colour))).collect();
+    let _ = writeln!(out, "    {} {}", paint("warm on every node:", DIM, colour), words.join(", "));
+}
+
+/// Whether this node could take it; of no interest where it runs and is well.
+fn fitness(fitness: Fitness, mine: bool) -> Cell {
+    match fitness {
+        Fitness::Fit if mine => plain("", ""),
+        Fitness::Fit => plain("ready to run here", DIM),
+        Fitness::NoCarrier => plain("no carrier here", YELLOW),
+        Fitness::Failed => plain("failed here", RED),
+        Fitness::Unable => plain("cannot run here", YELLOW),
+    }
+}

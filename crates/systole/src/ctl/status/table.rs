@@ -1,0 +1,45 @@
+//! Colours and aligned columns of the status page.
+//! Not here: breaking lines for a narrow terminal (ctl/terminal.rs).
+
+use crate::ctl::terminal::width;
+use crate::text::clean;
+use std::fmt::Write as _;
+
+pub const GREEN: &str = "32";
+pub const YELLOW: &str = "33";
+pub const RED: &str = "1;31";
+pub const BOLD: &str = "1";
+pub const DIM: &str = "2";
+
+/// A cell: its text and its colour, empty for none.
+pub type Cell = (String, &'static str);
+
+pub fn plain(text: &str, tone: &'static str) -> Cell {
+    (clean(text, 200), tone)
+}
+
+/// Rows in aligned columns under a heading; nothing at all without rows.
+pub fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) {
+    if !rows.is_empty() {
+        let _ = writeln!(out, "\n{}", paint(title, BOLD, colour));
+        out.extend(aligned(&rows, colour));
+    }
+}
+
+/// A line for each row.
+pub fn aligned(rows: &[Vec<Cell>], colour: bool) -> impl Iterator<Item = String> {
+    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let widest = |n: usize| rows.iter().filter_map(|row| row.get(n)).map(|(text, _)| width(text)).max().unwrap_or(0);
+    let widths: Vec<usize> = (0..columns).map(widest).collect();
+    rows.iter().map(move |row| {
+        let mut line = String::new();
+        for ((text, tone), room) in row.iter().zip(&widths).filter(|(_, room)| **room > 0) {
+            let _ = write!(line, "  {}{}", paint(text, tone, colour), " ".repeat(room - width(text)));
+        }
+        format!("{}\n", line.trim_end())
+    })
+}
+
+pub fn paint(text: &str, tone: &str, colour: bool) -> String {
+    if colour && !tone.is_empty() && !text.is_empty() { format!("\x1b[{tone}m{text}\x1b[0m") } else { text.to_owned() }
+}

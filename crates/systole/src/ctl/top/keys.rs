@@ -1,0 +1,66 @@
+//! The keys of `top`, which are those of `less`.
+//! Not here: drawing.
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use std::io::stdin;
+use std::time::Duration;
+
+const CTRL_C: u8 = 3;
+const CTRL_D: u8 = 4;
+const ESCAPE: u8 = 27;
+/// An arrow key sends an escape and more. A slow connection may bring the rest this much later.
+const REST: Duration = Duration::from_millis(300);
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Key {
+    Quit,
+    /// Downwards; 0 for a key without a meaning.
+    Lines(isize),
+    Pages(isize),
+}
+
+/// Nothing when no key is pressed in that time.
+pub fn next(within: Duration) -> Option<Key> {
+    Some(key(byte(within)?, std::iter::from_fn(|| byte(REST))))
+}
+
+/// A terminal that is gone reads as Ctrl-D.
+fn byte(within: Duration) -> Option<u8> {
+    let (input, mut byte) = (stdin(), [CTRL_D]);
+    let ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&Timespec::try_from(within).ok()?)).ok()?;
+    (ready > 0).then(|| rustix::io::read(&input, &mut byte).map_or(CTRL_D, |_| byte[0]))
+}
+
+fn key(first: u8, mut rest: impl Iterator<Item = u8>) -> Key {
+    let mut sent = vec![first];
+    if first == ESCAPE {
+        sent.extend(rest.next().map(|second| if second == b'O' { b'[' } else { second }));
+    }
+    if sent == b"\x1b[" {
+        for byte in rest {
+            sent.push(byte);
+            if !matches!(byte, b'0'..=b'9' | b';') {
+                break;
+            }
+        }
+    }
+    match &sent[..] {
+        [b'q' | b'Q' | CTRL_C | CTRL_D | ESCAPE] => Key::Quit,
+        b"k" | b"\x1b[A" => Key::Lines(-1),
+        b"j" | b"\x1b[B" => Key::Lines(1),
+        b"b" | b"\x1b[5~" => Key::Pages(-1),
+        b" " | b"\x1b[6~" => Key::Pages(1),
+        b"g" | b"\x1b[H" | b"\x1b[1~" => Key::Lines(isize::MIN),
+        b"G" | b"\x1b[F" | b"\x1b[4~" => Key::Lines(isize::MAX),
+        _ => Key::Lines(0),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn only_an_escape_that_stands_alone_ends() {
+    // Down, up in application mode, page down, F2, Ctrl-left, escape.
+    let mut typed = "\x1b[B\x1bOA\x1b[6~\x1bOQ\x1b[1;5D\x1b".bytes();
+    let keys: Vec<Key> = std::iter::from_fn(|| Some(key(typed.next()?, &mut typed))).collect();
+    assert_eq!(keys, [Key::Lines(1), Key::Lines(-1), Key::Pages(1), Key::Lines(0), Key::Lines(0), Key::Quit]);
+}

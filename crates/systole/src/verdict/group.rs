@@ -1,0 +1,172 @@
+//! What is amiss with groups, since when they stand as they do, and what they wait for.
+//! Not here: nodes and links (node.rs).
+
+use super::{Trouble, degraded, down, joined};
+use crate::text::{quoted, several};
+use crate::time::{Local, span};
+use systole_core::status::{FollowStatus, GroupStatus, Period, Wait};
+use systole_core::{ClaimState, Elsewhere, Fitness, Lead};
+use systole_sys::wait::wall_ms;
+
+/// More groups than this with the same troubles share their sentences.
+const APART: usize = 3;
+
+/// What is amiss with one group.
+pub fn about(group: &GroupStatus) -> Vec<Trouble> {
+    of_groups(std::slice::from_ref(group), wall_ms())
+}
+
+/// `now_ms`: when the status was taken.
+pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
+    let mut kinds: Vec<(Vec<Trouble>, Vec<&GroupStatus>)> = Vec::new();
+    for group in groups {
+        let nameless = Subject { group, name: "", word: "", now_ms }.troubles();
+        match kinds.iter_mut().find(|(troubles, _)| *troubles == nameless) {
+            Some((_, alike)) => alike.push(group),
+            None => kinds.push((nameless, vec![group])),
+        }
+    }
+    let told = |together: &[&GroupStatus]| {
+        let name = several(together.iter().map(|group| group.label()));
+        let word = if together.len() == 1 { format!(" {}", quoted(&name)) } else { String::new() };
+        Subject { group: together[0], name: &name, word: &word, now_ms }.troubles()
+    };
+    let together = kinds.iter().flat_map(|(_, alike)| alike.chunks(if alike.len() > APART { alike.len() } else { 1 }));
+    together.flat_map(told).collect()
+}
+
+/// `since 03:12:07 (2 h)`, `down for 6 min`. Nothing where the daemon does not know. `now_ms`: when the status was taken.
+pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
+    const DAY_MS: u64 = 86_400_000;
+    let Period { on, for_ms, exact } = group.period.as_ref()?;
+    let (began, long) = (Local::at(now_ms.saturating_sub(*for_ms)), span(*for_ms));
+    Some(match (on, exact) {
+        (Some(_), true) if *for_ms < DAY_MS => format!("since {} ({long})", began.time()),
+        (Some(_), true) => format!("since {} {} ({long})", began.date(), began.minute()),
+        (Some(_), false) => format!("for at least {long}"),
+        (None, true) => format!("down for {long}"),
+        (None, false) => format!("down for at least {long}"),
+    })
+}
+
+/// When this node will start it. With a time of day, so that it is the same sentence a moment later.
+pub fn waiting(wait: &Wait, now_ms: u64) -> String {
+    let at = |left_ms: &u64| Local::at(now_ms.saturating_add(*left_ms)).time();
+    match wait {
+        Wait::Unheard { node, left_ms } => format!("this node takes it at {}, unless {node} is heard", at(left_ms)),
+        Wait::Retry { left_ms } => format!("this node tries again at {}", at(left_ms)),
+    }
+}
+
+/// How to cut that wait short.
+pub fn shortcut(wait: &Wait) -> Option<String> {
+    let Wait::Unheard { node, .. } = wait else { return None };
+    Some(format!("if you know that {node} is off: systole takeover --now"))
+}
+
+/// One group, or several that stand like it.
+struct Subject<'a> {
+    group: &'a GroupStatus,
+    name: &'a str,
+    /// What follows a command that is meant for it, with its blank.
+    word: &'a str,
+    now_ms: u64,
+}
+
+impl Subject<'_> {
+    fn troubles(&self) -> Vec<Trouble> {
+        let Subject { group, name, word, .. } = self;
+        let mut all = Vec::from_iter(self.unserved());
+        if let Some(why) = &group.left_failed {
+            all.push(down!(
+                "{name} failed here ({why}) and is left so for maintenance; mend it, or: systole maintenance off"
+            ));
+        }
+        if let count @ 2.. = group.owners.len() {
+            all.push(degraded!("split brain: {name} is held by {count} nodes at once: {}", joined(&group.owners)));
+        }
+        all.extend(group.unfit.iter().map(|(node, fitness)| match fitness {
+            Fitness::Failed => {
+                degraded!(
+                    "{name} could not go to {node} now: it failed there; mend it, then there: systole cleanup{word}"
+                )
+            }
+            _ => degraded!("{name} could not go to {node} now: no carrier there on the interface of its address"),
+        }));
+        match &group.follows {
+            Some(FollowStatus { lead: Lead::Unclear, said }) if group.here.runs() => {
+                all.push(degraded!("{name} stays here until another node leads: {said}"));
+            }
+            Some(FollowStatus { lead: Lead::Unclear, said }) if !group.owners.is_empty() => {
+                all.push(degraded!("{name} could not come here now: {said}"));
+            }
+            _ => {}
+        }
+        all.extend(self.unfit_here());
+        all
+    }
+
+    fn unserved(&self) -> Option<Trouble> {
+        let Subject { group, name, word, .. } = self;
+        let able = || group.owners.iter().filter(|node| !group.blocked_on.contains(node));
+        Some(match (able().next(), group.blocked_on.first()) {
+            _ if group.here == ClaimState::Blocked => {
+                down!("{name} is blocked: it could not be stopped here; stop it by hand, then: systole cleanup{word}")
+            }
+            (None, Some(node)) => down!(
+                "{name}: a stop failed on {node}, so nobody may take it; stop it by hand there, then there: systole cleanup{word}"
+            ),
+            (None, None) => self.ownerless(),
+            (Some(node), _) if able().all(|node| group.starting.contains(node)) => {
+                down!("{name} is not up yet: {node} is trying to start it")
+            }
+            (Some(_), _) => return None,
+        })
+    }
+
+    /// No node that is heard has it. That it runs nowhere is said only where that is known.
+    fn ownerless(&self) -> Trouble {
+        let Subject { group, name, word, now_ms } = self;
+        let why = format!("what keeps it: systole why{word}");
+        let then = match (&group.waits, &group.follows) {
+            (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
+            (_, Some(FollowStatus { lead, said })) if *lead != Lead::Here => {
+                format!("it waits for a leader, and here {said}")
+            }
+            _ => why,
+        };
+        match &group.elsewhere {
+            None => down!("{name} runs nowhere; {then}"),
+            Some(Elsewhere::Unheard { .. }) if group.waits.is_some() => {
+                down!("{name} runs on no node that is heard; {then}")
+            }
+            Some(Elsewhere::Unheard { nodes }) => {
+                down!("{name} runs on no node that is heard; whether it runs on {} is not known; {then}", joined(nodes))
+            }
+            Some(Elsewhere::Answers { address, by, serves }) => {
+                let address = if word.is_empty() { "the addresses" } else { address };
+                let answers = format!("another machine answers for {address} ({by})");
+                match serves {
+                    Some(false) => down!("it is not known where {name} runs: {answers}, but the service does not"),
+                    Some(true) => degraded!("it is not known where {name} runs: {answers}, and so does the service"),
+                    None => degraded!("it is not known where {name} runs: {answers}"),
+                }
+            }
+        }
+    }
+
+    fn unfit_here(&self) -> Option<Trouble> {
+        let Subject { group, name, word, .. } = self;
+        Some(match group.fitness {
+            Fitness::Fit => return None,
+            Fitness::Failed => degraded!("{name} failed here; mend it, then: systole cleanup{word}"),
+            Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
+            // Only the leader can.
+            Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != Lead::Here) => return None,
+            Fitness::Unable if group.warm.is_some() => {
+                degraded!("{name} cannot be taken here now: its service is not ready on this node")
+            }
+            Fitness::Unable => degraded!("{name} cannot run here: this node is leaving or cannot act"),
+        })
+    }
+}
