@@ -6,6 +6,7 @@
 pub mod beat;
 mod clock;
 pub mod cluster;
+mod command;
 mod decision;
 mod doubling;
 mod fastdead;

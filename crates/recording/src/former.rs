@@ -11,6 +11,18 @@ use systole_core::{Body, Output, Sequence};
 /// As they stand in the file: some numbers are longer than a JSON value of the library holds.
 pub(super) type Fields = BTreeMap<String, Box<RawValue>>;
 
+/// Reasons as released versions worded them, and as they are today. Everything else of a reason is compared to the letter.
+const REWORDED: [(&str, &str); 1] =
+    [("then restart the one that was changed", "then `systole reload` where it was changed")];
+
+/// A line of any format in today's words. Pictures of the core too: it tells a refusal again when the words change.
+pub(super) fn reworded(line: Vec<u8>) -> Vec<u8> {
+    match String::from_utf8(line) {
+        Ok(line) => REWORDED.iter().fold(line, |line, (former, today)| line.replace(former, today)).into_bytes(),
+        Err(damaged) => damaged.into_bytes(),
+    }
+}
+
 /// `$name` is the field of that name in format 1.
 const CLUSTER: &str = r#"{"settings":$settings,
 "life":{"identity":$identity,"started":$started,"state":$state,"outlived":$outlived,"course":$course,

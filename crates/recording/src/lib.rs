@@ -150,6 +150,7 @@ fn next(reader: &mut impl BufRead, line: u64) -> Result<Option<Entry>, Failure> 
         }
     }
     let broken = |e: serde_json::Error| damaged(line, &format!("not understood ({e}). {COPY_ANEW}"));
+    let bytes = former::reworded(bytes);
     if line == 1 {
         return head(&bytes).map(Some);
     }

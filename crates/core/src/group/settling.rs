@@ -3,6 +3,7 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
+use crate::command::Command::{Cleanup, EndMaintenance};
 use crate::group::placement::{self, Keep, Reach};
 use crate::group::safety;
 use crate::group::{Hold, Move, Uncabled};
@@ -215,8 +216,8 @@ impl Cluster {
                 true
             }
             Reach::Leave => {
-                let because = "nothing is taken over during maintenance (to end it: systole maintenance off)";
-                match held_back.then(|| because.to_owned()).or_else(|| self.why_not_here(index, fitness)) {
+                let because = || format!("nothing is taken over during maintenance (to end it: {EndMaintenance})");
+                match held_back.then(because).or_else(|| self.why_not_here(index, fitness)) {
                     Some(why) => self.tell_refusal(index, why),
                     None => self.groups[index].account.refusal = None,
                 }
@@ -278,7 +279,7 @@ impl Cluster {
             Fitness::NoCarrier => {
                 self.groups[index].lacks.as_deref().unwrap_or("no carrier on the interface of its address here")
             }
-            Fitness::Failed => "it failed here, and is tried again later (after mending it: `systole cleanup`)",
+            Fitness::Failed => &format!("it failed here, and is tried again later (after mending it: `{Cleanup}`)"),
             Fitness::Unable => awaits.as_deref()?,
             Fitness::Fit => return None,
         };

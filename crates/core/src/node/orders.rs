@@ -259,7 +259,7 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<Answer> {
     groups.iter().find_map(|index| {
         let lost = || cluster.peers.values().any(|peer| cluster.hides_from_all(peer, of(index)));
         let why = match cluster.obstacle(*index) {
-            Some(obstacle) => unable::unfit(of(index), obstacle).to_owned(),
+            Some(obstacle) => unable::unfit(of(index), obstacle),
             None => of(index).awaits_lead().or_else(|| lost().then(|| unable::nobody_answers(me)))?,
         };
         Some(Answer::Refused { why: format!("{} cannot run on {me}: {why}", of(index).settings.key) })

@@ -3,6 +3,7 @@
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
+use crate::command::Command::ShowStatus;
 use crate::group::Order;
 use crate::group::safety::Doubt;
 use crate::heartbeat::operator as heartbeat;
@@ -70,7 +71,7 @@ fn progress(cluster: &Cluster, ask: &Pending) -> Progress {
     if reached {
         Progress::Reached
     } else if cluster.clock.due(ask.deadline.max(ask.worked_on + PATIENCE)) {
-        Progress::Failed("it is still under way; see `systole status`".into())
+        Progress::Failed(format!("it is still under way; see `{ShowStatus}`"))
     } else {
         Progress::Waiting
     }

@@ -4,6 +4,7 @@
 
 use crate::beat::{ClaimState, Waits};
 use crate::cluster::Cluster;
+use crate::command::Command::{ShowStatus, Standby, StopAndStart};
 use crate::input::{Answer, AskId};
 use crate::names::{NodeName, Sequence};
 use crate::node::Course;
@@ -73,7 +74,7 @@ impl Cluster {
         let busy = |s: ClaimState| matches!(s, ClaimState::Starting | ClaimState::Stopping);
         if let Some(group) = self.groups.iter().find(|g| busy(g.here()) || g.job.is_some()) {
             let key = &group.settings.key;
-            return Some(format!("something is under way with {key}; see `systole status`, and try again"));
+            return Some(format!("something is under way with {key}; see `{ShowStatus}`, and try again"));
         }
         // Where no address ends by itself nothing would be left to end it here when this node does not come back.
         let bare = |g: &crate::settings::GroupSettings| g.interfaces.is_empty() && g.probe == Probing::Off;
@@ -81,7 +82,7 @@ impl Cluster {
             let key = &group.settings.key;
             return Some(format!(
                 "{key} has no address, so nothing would end it here if this node did not come back; \
-                 give it to another node first: systole standby"
+                 give it to another node first: {Standby}"
             ));
         }
         let unheard = self.peers.values().find(|p| !p.is_alive());
@@ -90,7 +91,7 @@ impl Cluster {
             let (name, key) = (&peer.name, &group.settings.key);
             return Some(format!(
                 "{name} is not heard, and by `#@ probe off` the next daemon could not ask whether it has {key}: it would stop it, \
-                 and wait for initdead. If that may be: systemctl restart systoled"
+                 and wait for initdead. If that may be: {StopAndStart}"
             ));
         }
         self.peers.values().filter(|p| p.is_alive()).find_map(|peer| {

@@ -3,6 +3,7 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
+use crate::command::Command::Cleanup;
 use crate::group::Group;
 use crate::names::NodeName;
 use crate::peer::Dialect;
@@ -40,12 +41,13 @@ pub(super) fn nobody_answers(name: &NodeName) -> String {
     format!("nobody on the network of its address answers {name}: look at its port and cable")
 }
 
-pub(super) fn unfit(group: &Group, fitness: Fitness) -> &'static str {
-    match fitness {
+pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
+    let why = match fitness {
         Fitness::Fit => "it can take the group, but was not asked",
         Fitness::NoCarrier => "no carrier on the interface of its address",
-        Fitness::Failed => "it failed there, and is tried again later; after mending it: systole cleanup",
+        Fitness::Failed => return format!("it failed there, and is tried again later; after mending it: {Cleanup}"),
         Fitness::Unable if group.settings.follows => "it does not lead, and the group goes with its leader",
         Fitness::Unable => "it cannot start anything now",
-    }
+    };
+    why.to_owned()
 }

@@ -2,6 +2,7 @@
 //! Not here: when it holds (safety.rs).
 
 use super::ground::{cure, unread};
+use crate::command::Command::{Cleanup, Reload, Takeover};
 use crate::input::Refusal;
 use crate::names::NodeName;
 use std::fmt;
@@ -72,10 +73,10 @@ impl fmt::Display for Doubt {
         match self {
             Doubt::Held { by } => write!(f, "{by} holds it"),
             Doubt::Blocked { on, alive } => {
-                let vouch = if *alive { "" } else { "; if nothing of it runs there for certain: systole takeover" };
+                let vouch = if *alive { "" } else { &format!("; if nothing of it runs there for certain: {Takeover}") };
                 write!(
                     f,
-                    "a stop failed on {on}, something may still run there: repair it there, then `systole cleanup`{vouch}"
+                    "a stop failed on {on}, something may still run there: repair it there, then `{Cleanup}`{vouch}"
                 )
             }
             Doubt::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
@@ -108,7 +109,7 @@ impl fmt::Display for Doubt {
             Doubt::MayHaveStayed { silent } => write!(
                 f,
                 "{silent} is silent since the maintenance, by which its address may stay there up to the end that was planned, \
-                 and nobody can be asked for it; if nothing of it runs there for certain: systole takeover"
+                 and nobody can be asked for it; if nothing of it runs there for certain: {Takeover}"
             ),
             Doubt::JustReconnected { silent } => {
                 write!(f, "{silent} is silent, but a link of this node has come back just now, and may bring its beats")
@@ -128,20 +129,21 @@ impl fmt::Display for Doubt {
 
 fn unbelieved(node: &NodeName, why: Refusal) -> String {
     format!(
-        "{node} {}, so it is alive and may have this: {}; if nothing of it runs there for certain: systole takeover",
+        "{node} {}, so it is alive and may have this: {}; if nothing of it runs there for certain: {Takeover}",
         unread(why),
         cure(why)
     )
 }
 
 fn other_name(node: &NodeName, answers: Option<&(String, String)>) -> String {
+    let cure = format!("make haresources the same on both nodes, then `{Reload}` where it was changed");
     match answers {
         Some((address, by)) => {
-            format!("{by} answers for {address}, and haresources of {node} has no group of this name: {SAME_FILES}")
+            format!("{by} answers for {address}, and haresources of {node} has no group of this name: {cure}")
         }
         None => format!(
-            "{node} holds a group that is not in haresources here, and this may be the same: {SAME_FILES}; if nothing of it \
-             runs there for certain: systole takeover"
+            "{node} holds a group that is not in haresources here, and this may be the same: {cure}; if nothing of it \
+             runs there for certain: {Takeover}"
         ),
     }
 }
@@ -164,5 +166,3 @@ fn unanswered(silent: &NodeName, why: Option<Refusal>, answers: &str) -> String 
         ),
     }
 }
-
-const SAME_FILES: &str = "make haresources the same on both nodes, then `systole reload` where it was changed";

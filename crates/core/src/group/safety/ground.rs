@@ -1,6 +1,7 @@
 //! Grounds in the words of the decision record. Not here: what they are and when they hold (safety.rs).
 
 use super::{Asked, Because, Ground};
+use crate::command::Command::Reload;
 use crate::input::Refusal;
 use std::fmt;
 
@@ -54,10 +55,9 @@ pub(super) fn unread(why: Refusal) -> &'static str {
     }
 }
 
-/// Recordings hold these sentences, and a replay compares them: `systole status` may name a shorter way.
-pub(super) fn cure(why: Refusal) -> &'static str {
+pub(super) fn cure(why: Refusal) -> String {
     match why {
-        Refusal::Key => "make authkeys the same on both nodes, then restart the one that was changed",
-        Refusal::Version => "install the same version on both nodes",
+        Refusal::Key => format!("make authkeys the same on both nodes, then `{Reload}` where it was changed"),
+        Refusal::Version => "install the same version on both nodes".into(),
     }
 }

@@ -5,6 +5,7 @@
 use super::{LONGEST, Maintenance, NUMBER_MAX, Teller};
 use crate::beat::{ClaimState, NAMED_MAX, Pause, WHY_MAX};
 use crate::cluster::Cluster;
+use crate::command::Command::{EndMaintenance, ProlongMaintenance, ShowStatus};
 use crate::group::{Group, safety};
 use crate::input::{Answer, Ask, AskId};
 use crate::names::{GroupId, NodeName};
@@ -22,8 +23,6 @@ const SHORTEST: Duration = Duration::from_secs(1);
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 /// Two nodes that speak at once must not say the same number: the node has its place in the last digits.
 const PLACES: u64 = 64;
-
-const HOW_TO_END: &str = "systole maintenance off";
 
 /// No answer yet: it is under way.
 pub(crate) fn begin(
@@ -56,9 +55,7 @@ fn prepare(
 ) -> Result<(Vec<GroupId>, Duration), String> {
     let span = for_ms.map_or(USUAL, Duration::from_millis);
     if span < SHORTEST || span > LONGEST {
-        return Err(
-            "a maintenance lasts a second to 24 h; it can be prolonged: systole maintenance on --for 24h".into()
-        );
+        return Err(format!("a maintenance lasts a second to 24 h; it can be prolonged: {ProlongMaintenance}"));
     }
     if why.len() > WHY_MAX || why.chars().any(char::is_control) {
         return Err(format!("the reason is one line of {WHY_MAX} letters at most"));
@@ -81,7 +78,7 @@ fn prepare(
     };
     if let Some(group) = cluster.groups.iter().find(|group| forgets(group)) {
         let key = &group.settings.key;
-        return Err(format!("maintenance is on for {key} too; name it as well, or end that first: {HOW_TO_END}"));
+        return Err(format!("maintenance is on for {key} too; name it as well, or end that first: {EndMaintenance}"));
     }
     if cluster.asks.halt.is_some() {
         return Err("another such command is under way; try again in a moment".into());
@@ -150,10 +147,10 @@ impl Cluster {
             let waits = group.here() == ClaimState::Want && vain(index);
             let here = moves(group.here()) && !waits || group.job.is_some();
             if here || self.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
-                return Some(format!("something is under way with {key}; see `systole status`, and try again"));
+                return Some(format!("something is under way with {key}; see `{ShowStatus}`, and try again"));
             }
             if let Some(rival) = group.hold().and_then(|hold| hold.rival.as_ref()) {
-                return Some(format!("{key} runs on {rival} too; see `systole status`, and try again"));
+                return Some(format!("{key} runs on {rival} too; see `{ShowStatus}`, and try again"));
             }
         }
         None
@@ -164,7 +161,7 @@ impl Cluster {
         let Some(Halt { id, number, asked, living, before }) = self.asks.halt.clone() else { return };
         if self.maintenance.number != number {
             self.asks.halt = None;
-            let why = "another command has changed the maintenance in the same moment; see `systole status`".into();
+            let why = format!("another command has changed the maintenance in the same moment; see `{ShowStatus}`");
             return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
         }
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
@@ -209,7 +206,7 @@ impl Cluster {
         };
         format!(
             "nothing of {what} is restarted, moved or taken over for {}{unheard}: a machine that dies meanwhile is NOT taken over; \
-             to end it before: {HOW_TO_END}",
+             to end it before: {EndMaintenance}",
             span(self.maintenance.until.since(self.clock.now))
         )
     }
@@ -227,7 +224,7 @@ impl Cluster {
         let group = which.into_iter().map(|index| &self.groups[index]).find(|g| self.is_maintained(g.settings.id))?;
         let left = span(self.maintenance.until.since(self.clock.now));
         let why = format!(
-            "maintenance is on for another {left}, so {} is left where it is; to end it: {HOW_TO_END}",
+            "maintenance is on for another {left}, so {} is left where it is; to end it: {EndMaintenance}",
             group.settings.key
         );
         Some(Answer::Refused { why })

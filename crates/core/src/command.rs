@@ -1,0 +1,31 @@
+//! The commands that a reason or a refusal can recommend. A rule names one by value; only this file spells it.
+//! Not here: the reasons. Recordings hold their sentences, so a new wording needs a row in systole-recording (former.rs).
+
+use std::fmt;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Command {
+    ShowStatus,
+    Standby,
+    Takeover,
+    Cleanup,
+    Reload,
+    StopAndStart,
+    ProlongMaintenance,
+    EndMaintenance,
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Command::ShowStatus => "systole status",
+            Command::Standby => "systole standby",
+            Command::Takeover => "systole takeover",
+            Command::Cleanup => "systole cleanup",
+            Command::Reload => "systole reload",
+            Command::StopAndStart => "systemctl restart systoled",
+            Command::ProlongMaintenance => "systole maintenance on --for 24h",
+            Command::EndMaintenance => "systole maintenance off",
+        })
+    }
+}
