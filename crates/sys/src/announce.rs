@@ -6,10 +6,10 @@ pub(crate) mod frames;
 use crate::netlink::{Interface, Netlink};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
-const ETH_P_ARP: u16 = 0x0806;
-const ETH_P_IPV6: u16 = 0x86dd;
+pub(crate) const ETH_P_ARP: u16 = 0x0806;
+pub(crate) const ETH_P_IPV6: u16 = 0x86dd;
 /// Room for the announcements of some thousand addresses at once.
 const SEND_BUFFER: usize = 4 << 20;
 
@@ -41,59 +41,48 @@ impl Announcer {
 
     /// On an interface that was looked up already.
     pub fn on(interface: &Interface) -> io::Result<Announcer> {
-        let name = &interface.name;
-        let mac = interface.mac.filter(|_| interface.broadcast).ok_or_else(|| {
-            let text = format!("interface {name} has no neighbours to tell: it is no Ethernet");
-            io::Error::new(io::ErrorKind::Unsupported, text)
-        })?;
-        // Protocol 0: sends, receives nothing.
-        let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None).map_err(|e| {
-            let text = format!("cannot announce addresses on {name}: {e}; run as root or give the process CAP_NET_RAW");
-            io::Error::new(e.kind(), text)
-        })?;
+        let (socket, mac) = packet_socket(interface, "tell", "announce addresses")?;
         // Beyond the ordinary limit only with CAP_NET_ADMIN; without it a burst is cut, and repeated by the caller.
         let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BUFFER);
-        let router = is_router(name);
+        let router = is_router(&interface.name);
         let (arp, ipv6) = (link_address(interface.index, ETH_P_ARP)?, link_address(interface.index, ETH_P_IPV6)?);
         Ok(Announcer { socket, mac, router, arp, ipv6 })
     }
 
     /// One frame. IPv6 has one form only.
     pub fn announce_as(&self, ip: IpAddr, form: Form) -> io::Result<()> {
-        match (ip, form) {
-            (IpAddr::V4(ip), Form::Request) => self.arp(ip, frames::ARP_REQUEST),
-            (IpAddr::V4(ip), Form::Reply) => self.arp(ip, frames::ARP_REPLY),
-            (IpAddr::V6(ip), _) => self.announce_v6(ip),
-        }
+        let operation = if form == Form::Request { frames::ARP_REQUEST } else { frames::ARP_REPLY };
+        let (frame, to) = match ip {
+            IpAddr::V4(ip) => (frames::gratuitous_arp(self.mac, ip, operation), &self.arp),
+            IpAddr::V6(ip) => (frames::advertisement(self.mac, ip, self.router), &self.ipv6),
+        };
+        self.socket.send_to(&frame, to).map(drop)
     }
 
-    /// Either kind of address.
+    /// In every form that the address has.
     pub fn announce(&self, ip: IpAddr) -> io::Result<()> {
-        match ip {
-            IpAddr::V4(ip) => self.announce_v4(ip),
-            IpAddr::V6(ip) => self.announce_v6(ip),
-        }
-    }
-
-    /// Gratuitous ARP, broadcast as a request and as a reply, since some peers heed only one of them.
-    pub fn announce_v4(&self, ip: Ipv4Addr) -> io::Result<()> {
-        self.arp(ip, frames::ARP_REQUEST)?;
-        self.arp(ip, frames::ARP_REPLY)
-    }
-
-    fn arp(&self, ip: Ipv4Addr, operation: u8) -> io::Result<()> {
-        self.socket.send_to(&frames::gratuitous_arp(self.mac, ip, operation), &self.arp).map(|_| ())
-    }
-
-    /// An unsolicited neighbour advertisement with the override flag, to all nodes of the link.
-    pub fn announce_v6(&self, ip: Ipv6Addr) -> io::Result<()> {
-        self.socket.send_to(&frames::advertisement(self.mac, ip, self.router), &self.ipv6).map(|_| ())
+        self.announce_as(ip, Form::Request)?;
+        if ip.is_ipv4() { self.announce_as(ip, Form::Reply) } else { Ok(()) }
     }
 
     /// The hardware address that is announced.
     pub fn mac(&self) -> [u8; 6] {
         self.mac
     }
+}
+
+/// A socket for whole frames, and the interface's hardware address. It hears nothing until it is bound. The verbs are for errors.
+pub(crate) fn packet_socket(interface: &Interface, verb: &str, purpose: &str) -> io::Result<(Socket, [u8; 6])> {
+    let name = &interface.name;
+    let mac = interface.mac.filter(|_| interface.is_ethernet()).ok_or_else(|| {
+        let text = format!("interface {name} has no neighbours to {verb}: it is no Ethernet");
+        io::Error::new(io::ErrorKind::Unsupported, text)
+    })?;
+    let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None).map_err(|e| {
+        let text = format!("cannot {purpose} on {name}: {e}; run as root or give the process CAP_NET_RAW");
+        io::Error::new(e.kind(), text)
+    })?;
+    Ok((socket, mac))
 }
 
 /// Does this machine forward IPv6 on that interface?

@@ -44,10 +44,7 @@ impl Netlink {
 
     /// All interfaces, by index.
     pub fn interfaces(&mut self) -> io::Result<Vec<Interface>> {
-        let found = self.socket.dump(encode::GET_LINK, &encode::all_links(), |kind, body| {
-            (kind == encode::NEW_LINK).then(|| link::decode(body)).flatten()
-        })?;
-        Ok(found)
+        self.socket.dump(encode::GET_LINK, &encode::all_links(), encode::NEW_LINK, link::decode)
     }
 
     /// The interface called `name`; an error in words when there is none.
@@ -58,9 +55,7 @@ impl Netlink {
 
     /// All addresses; on each interface the primary ones before their secondaries.
     pub fn addresses(&mut self) -> io::Result<Vec<AddressOn>> {
-        self.socket.dump(encode::GET_ADDRESS, &encode::all_addresses(), |kind, body| {
-            (kind == encode::NEW_ADDRESS).then(|| address::decode(body)).flatten()
-        })
+        self.socket.dump(encode::GET_ADDRESS, &encode::all_addresses(), encode::NEW_ADDRESS, address::decode)
     }
 
     /// Adds `addresses`, one result each, in their order. IPv6 addresses are usable at once: no duplicate address
@@ -100,39 +95,27 @@ impl Netlink {
 
     /// Which of its addresses an interface names when it asks for a neighbour (`arp_announce`, see the kernel's
     /// ip-sysctl.txt).
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn set_arp_announce(&mut self, index: u32, to: u32) -> io::Result<()> {
         let setting = encode::ipv4_setting(index, encode::ARP_ANNOUNCE, to);
-        self.change(vec![setting]).remove(0).map_err(io::Error::from)
+        self.change_one(setting).map_err(io::Error::from)
     }
 
     fn keep_secondaries(&mut self, addresses: &[Address]) {
         let wanted: BTreeSet<u32> = addresses.iter().filter(|a| a.ip.is_ipv4()).map(|a| a.index).collect();
-        let new: Vec<u32> = wanted.difference(&self.promoting).copied().collect();
-        let results = self.change(
-            new.iter()
-                .map(|index| {
-                    // Lets the interface keep the other addresses of a network when its first one is removed.
-                    encode::ipv4_setting(*index, encode::PROMOTE_SECONDARIES, 1)
-                })
-                .collect(),
-        );
-        for (index, result) in new.iter().zip(results) {
-            if result.is_ok() {
-                self.promoting.insert(*index);
+        for index in &wanted - &self.promoting {
+            if self.change_one(encode::ipv4_setting(index, encode::PROMOTE_SECONDARIES, 1)).is_ok() {
+                self.promoting.insert(index);
             }
         }
     }
 
-    /// Sends every message with its own number and collects what became of each.
+    /// Sends the messages, and gives the result of each.
     fn change(&mut self, messages: Vec<Body>) -> Vec<Result<(), Errno>> {
-        let mut results = Vec::with_capacity(messages.len());
-        for batch in messages.chunks(BATCH) {
-            results.extend(self.change_batch(batch));
-        }
-        results
+        messages.chunks(BATCH).flat_map(|batch| self.change_batch(batch)).collect()
+    }
+
+    fn change_one(&mut self, message: Body) -> Result<(), Errno> {
+        self.change_batch(&[message]).into_iter().collect()
     }
 
     fn change_batch(&mut self, batch: &[Body]) -> Vec<Result<(), Errno>> {

@@ -6,17 +6,15 @@ mod stand_in;
 
 pub use stand_in::StandIn;
 
-use crate::announce::{frames, link_address};
+use crate::announce::{ETH_P_ARP, ETH_P_IPV6, frames, link_address, packet_socket};
 use crate::netlink::Interface;
 use rustix::io::Errno;
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{SockAddr, Socket};
 use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 
-const ETH_P_ARP: u16 = 0x0806;
-const ETH_P_IPV6: u16 = 0x86dd;
 /// Frames looked at in one go, so that a flood cannot hold the asker.
 const BURST: usize = 4096;
 /// Everything of interest stands at its beginning.
@@ -50,18 +48,8 @@ impl Prober {
     /// # Errors
     /// The interface is no Ethernet, or the kernel refuses.
     pub fn on(interface: &Interface, v6: bool) -> io::Result<Prober> {
-        let name = &interface.name;
-        let mac = interface.mac.filter(|_| interface.broadcast && !interface.loopback).ok_or_else(|| {
-            let text = format!("interface {name} has no neighbours to ask: it is no Ethernet");
-            io::Error::new(io::ErrorKind::Unsupported, text)
-        })?;
-        let protocol = if v6 { ETH_P_IPV6 } else { ETH_P_ARP };
-        // Hears nothing before it is bound: a raw socket without an interface would hear all of them.
-        let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking().cloexec(), None).map_err(|e| {
-            let text = format!("cannot ask on {name}: {e}; run as root or give the process CAP_NET_RAW");
-            io::Error::new(e.kind(), text)
-        })?;
-        let to = link_address(interface.index, protocol)?;
+        let (socket, mac) = packet_socket(interface, "ask", "ask")?;
+        let to = link_address(interface.index, if v6 { ETH_P_IPV6 } else { ETH_P_ARP })?;
         socket.bind(&to)?;
         Ok(Prober { socket, mac, to, v6 })
     }
@@ -131,11 +119,6 @@ impl Prober {
             }
         }
         Ok(())
-    }
-
-    /// Our own hardware address.
-    pub fn mac(&self) -> [u8; 6] {
-        self.mac
     }
 }
 

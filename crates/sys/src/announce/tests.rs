@@ -5,6 +5,7 @@ use super::*;
 use crate::testing::{Machine, cable, in_private_network, ip, wait_for};
 use etherparse::{ArpOperation, Icmpv6Type, LinkSlice, NetSlice, SlicedPacket, TransportSlice};
 use socket2::Protocol;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 7];
 
@@ -101,7 +102,7 @@ fn both_kinds_of_arp_arrive_and_a_burst_is_not_cut() {
         });
         let announcer = Announcer::open("left").unwrap();
         for n in 0..1000_u32 {
-            announcer.announce_v4(Ipv4Addr::from(0x0a09_0000 + n)).unwrap();
+            announcer.announce(Ipv4Addr::from(0x0a09_0000 + n).into()).unwrap();
         }
         let mut buf = [0_u8; 128];
         for n in 0..2000_u32 {

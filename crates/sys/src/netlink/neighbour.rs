@@ -17,13 +17,8 @@ const ANSWERED: u16 = REACHABLE | 0x04 | 0x08 | 0x10;
 
 impl Netlink {
     /// The neighbours that have answered on an interface and are not known to be gone, the recent ones first.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn neighbours(&mut self, index: u32) -> io::Result<Vec<IpAddr>> {
-        let mut found = self.socket.dump(GET_NEIGHBOUR, &[0; HEADER], |kind, body| {
-            (kind == NEW_NEIGHBOUR).then(|| decode(body, index)).flatten()
-        })?;
+        let mut found = self.socket.dump(GET_NEIGHBOUR, &[0; HEADER], NEW_NEIGHBOUR, |body| decode(body, index))?;
         found.sort_by_key(|(_, reachable)| !reachable);
         Ok(found.into_iter().map(|(ip, _)| ip).collect())
     }

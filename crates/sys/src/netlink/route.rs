@@ -37,7 +37,7 @@ impl Netlink {
     pub fn add_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
         let body =
             Body { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes: local(ip, index, OURS) };
-        match self.change(vec![body]).remove(0) {
+        match self.change_one(body) {
             Ok(()) | Err(Errno::EXIST) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -46,26 +46,19 @@ impl Netlink {
     /// # Errors
     /// As the kernel says; that there was none is no error.
     pub fn remove_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
-        match self.change(vec![Body { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }]).remove(0) {
+        match self.change_one(Body { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }) {
             Ok(()) | Err(Errno::SRCH | Errno::NODEV) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
     /// All of them, with the numbers of their interfaces.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn local_routes(&mut self) -> io::Result<Vec<(IpAddr, u32)>> {
-        let mut found = Vec::new();
-        for family in [AF_INET, AF_INET6] {
-            let mut any = vec![0; 12];
-            any.splice(..1, [family]);
-            found.extend(
-                self.socket.dump(GET_ROUTE, &any, |kind, body| (kind == NEW_ROUTE).then(|| decode(body)).flatten())?,
-            );
-        }
-        Ok(found)
+        Ok([self.routes(AF_INET, decode)?, self.routes(AF_INET6, decode)?].concat())
+    }
+
+    pub(super) fn routes<T>(&mut self, family: u8, decode: impl Fn(&[u8]) -> Option<T>) -> io::Result<Vec<T>> {
+        self.socket.dump(GET_ROUTE, &[family, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], NEW_ROUTE, decode)
     }
 }
 
@@ -91,17 +84,10 @@ fn head(ip: IpAddr, whose: u8) -> [u8; 8] {
 fn local(ip: IpAddr, index: u32, whose: u8) -> Vec<u8> {
     let mut bytes = head(ip, whose).to_vec();
     bytes.extend([0; 4]);
-    destination(&mut bytes, ip);
+    encode::attribute(&mut bytes, RTA_DST, &encode::octets(ip));
     encode::attribute(&mut bytes, RTA_OIF, &index.to_ne_bytes());
     encode::attribute(&mut bytes, RTA_PRIORITY, &u32::from(whose).to_ne_bytes());
     bytes
-}
-
-fn destination(bytes: &mut Vec<u8>, ip: IpAddr) {
-    match ip {
-        IpAddr::V4(ip) => encode::attribute(bytes, RTA_DST, &ip.octets()),
-        IpAddr::V6(ip) => encode::attribute(bytes, RTA_DST, &ip.octets()),
-    }
 }
 
 /// `None` for what is not ours.

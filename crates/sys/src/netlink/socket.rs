@@ -1,7 +1,7 @@
 //! The rtnetlink socket: framing, numbers, acknowledgements, dumps.
 //! Not here: what the messages contain (`encode.rs`, `address.rs`, `link.rs`).
 
-use rustix::io::Errno;
+use rustix::io::{Errno, retry_on_intr};
 use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
@@ -110,77 +110,58 @@ impl Socket {
         result.unwrap_or(Err(Errno::IO))
     }
 
-    /// Asks for one thing and gives what `pick` makes of the answer.
-    pub fn ask<T>(&mut self, body: Body, pick: impl Fn(u16, &[u8]) -> Option<T>) -> Result<Option<T>, Errno> {
+    /// Requests one thing, and decodes the answer of that kind.
+    pub fn get<T>(&mut self, body: Body, kind: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Errno> {
         let ours = self.send_all(&[body])?;
-        let (mut found, mut ended) = (None, None);
-        while ended.is_none() {
-            self.read(|message| match message.step {
-                _ if message.sequence != ours => {}
-                Step::Data { kind, body } => found = pick(kind, body),
-                Step::Ack(result) => ended = Some(result),
-            })?;
-        }
-        ended.unwrap_or(Err(Errno::IO)).map(|()| found)
+        Ok(self.answer(ours, kind, decode)?.0.pop())
     }
 
-    /// Asks for everything of a kind and gives what `pick` makes of each message.
+    /// Requests everything of a kind, and decodes the messages of the kind `answer`.
     pub fn dump<T>(
         &mut self,
         kind: u16,
         bytes: &[u8],
-        mut pick: impl FnMut(u16, &[u8]) -> Option<T>,
+        answer: u16,
+        decode: impl Fn(&[u8]) -> Option<T>,
     ) -> io::Result<Vec<T>> {
         for _ in 0..DUMP_TRIES {
-            let sequence = self.sequence;
-            self.sequence = self.sequence.wrapping_add(1);
-            let mut request = Vec::new();
-            frame(&mut request, &Body { kind, flags: F_DUMP, bytes: bytes.to_vec() }, F_REQUEST, sequence);
+            let (ours, mut request) = (self.sequence, Vec::new());
+            self.sequence = ours.wrapping_add(1);
+            frame(&mut request, &Body { kind, flags: F_DUMP, bytes: bytes.to_vec() }, F_REQUEST, ours);
             self.send(&request)?;
-            let (mut found, mut done, mut interrupted) = (Vec::new(), None, false);
-            while done.is_none() {
-                self.read(|message| {
-                    if message.sequence != sequence {
-                        return;
-                    }
-                    interrupted |= message.interrupted;
-                    match message.step {
-                        Step::Data { kind, body } => found.extend(pick(kind, body)),
-                        Step::Ack(result) => done = Some(result),
-                    }
-                })?;
-            }
-            match done {
-                Some(Err(e)) => return Err(e.into()),
-                _ if interrupted => {}
-                _ => return Ok(found),
+            if let (found, false) = self.answer(ours, answer, &decode)? {
+                return Ok(found);
             }
         }
         Err(io::Error::other("the table of addresses changes faster than it can be read"))
     }
 
+    /// Reads the answer to a request up to its end. True if the kernel's table has changed meanwhile.
+    fn answer<T>(&mut self, ours: u32, of: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<(Vec<T>, bool), Errno> {
+        let (mut found, mut end, mut interrupted) = (Vec::new(), None, false);
+        while end.is_none() {
+            self.read(|message| {
+                interrupted |= message.sequence == ours && message.interrupted;
+                match message.step {
+                    Step::Data { kind, body } if (message.sequence, kind) == (ours, of) => found.extend(decode(body)),
+                    Step::Ack(result) if message.sequence == ours => end = Some(result),
+                    _ => {}
+                }
+            })?;
+        }
+        end.transpose().map(|_| (found, interrupted))
+    }
+
     /// Reads one datagram and gives each of its messages to `each`.
     pub fn read(&mut self, mut each: impl FnMut(Message<'_>)) -> Result<(), Errno> {
-        let length = loop {
-            match rustix::net::recv(&self.fd, self.buffer.as_mut_slice(), RecvFlags::TRUNC) {
-                Ok((_, length)) => break length,
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(e),
-            }
-        };
+        let (_, length) = retry_on_intr(|| rustix::net::recv(&self.fd, self.buffer.as_mut_slice(), RecvFlags::TRUNC))?;
         let datagram = self.buffer.get(..length).ok_or(Errno::NOBUFS)?;
         messages(datagram, &mut each);
         Ok(())
     }
 
     fn send(&self, bytes: &[u8]) -> Result<(), Errno> {
-        loop {
-            match rustix::net::send(&self.fd, bytes, SendFlags::empty()) {
-                Ok(_) => return Ok(()),
-                Err(Errno::INTR) => {}
-                Err(e) => return Err(e),
-            }
-        }
+        retry_on_intr(|| rustix::net::send(&self.fd, bytes, SendFlags::empty())).map(drop)
     }
 }
 

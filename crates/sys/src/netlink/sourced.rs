@@ -2,7 +2,7 @@
 //! the way to the neighbours and the default route too. Not here: whose address it is, whether they are wanted back.
 
 use super::address::{Added, added};
-use super::route::{AF_INET, GET_ROUTE, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
+use super::route::{AF_INET, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
 use super::socket::{Body, word};
 use super::way::{RTA_GATEWAY, RTA_PREFSRC, TYPE_UNICAST};
 use super::{Netlink, encode};
@@ -72,24 +72,14 @@ impl Sourced {
 
 impl Netlink {
     /// All routes that name one of these addresses as their source.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn sourced_routes(&mut self, sources: &[Ipv4Addr]) -> io::Result<Vec<Sourced>> {
-        let mut any = vec![0; 12];
-        any.splice(..1, [AF_INET]);
-        self.socket.dump(GET_ROUTE, &any, |kind, body| {
-            (kind == NEW_ROUTE).then(|| Sourced::decode(body)).flatten().filter(|found| sources.contains(&found.source))
-        })
+        self.routes(AF_INET, |body| Sourced::decode(body).filter(|route| sources.contains(&route.source)))
     }
 
     /// Puts one back from another source, or from the one that the kernel chooses.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn add_route_from(&mut self, route: &Sourced, source: Option<Ipv4Addr>) -> io::Result<Added> {
         let flags = encode::F_EXCLUSIVE | encode::F_CREATE;
-        added(self.change(vec![Body { kind: NEW_ROUTE, flags, bytes: route.from(source) }]).remove(0))
+        added(self.change_one(Body { kind: NEW_ROUTE, flags, bytes: route.from(source) }))
     }
 }
 

@@ -30,13 +30,10 @@ impl Tables {
     }
 
     /// The names of all tables that begin so.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn named(&mut self, begin: &str) -> io::Result<Vec<String>> {
-        self.socket.dump(GET_TABLE, &header(FAMILY_NETDEV, 0), |kind, body| {
+        self.socket.dump(GET_TABLE, &header(FAMILY_NETDEV, 0), NEW_TABLE, |body| {
             let mut name = None;
-            encode::attributes(body.get(4..).filter(|_| kind == NEW_TABLE)?, |kind, value| {
+            encode::attributes(body.get(4..)?, |kind, value| {
                 if kind == NAME {
                     name = Some(String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned());
                 }

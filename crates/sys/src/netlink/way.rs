@@ -36,18 +36,13 @@ pub enum Way {
 
 impl Netlink {
     /// The way to `to`; for packets `from` an address of this machine where one is given. `None`: there is none.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn way(&mut self, from: Option<Ipv4Addr>, to: Ipv4Addr) -> io::Result<Option<Way>> {
         let mut bytes = vec![AF_INET, 32, if from.is_some() { 32 } else { 0 }, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         encode::attribute(&mut bytes, RTA_DST, &to.octets());
         if let Some(from) = from {
             encode::attribute(&mut bytes, RTA_SRC, &from.octets());
         }
-        match self.socket.ask(Body { kind: GET_ROUTE, flags: 0, bytes }, |kind, body| {
-            (kind == NEW_ROUTE).then(|| decode(body)).flatten()
-        }) {
+        match self.socket.get(Body { kind: GET_ROUTE, flags: 0, bytes }, NEW_ROUTE, decode) {
             Ok(Some(way)) => Ok(Some(way)),
             Ok(None) => Err(io::Error::other("the kernel's answer about a route is not understood")),
             Err(Errno::NETUNREACH | Errno::HOSTUNREACH | Errno::ACCESS) => Ok(None),
@@ -56,9 +51,6 @@ impl Netlink {
     }
 
     /// Puts the route to the neighbours of `source` back as the kernel made it; it goes with that address.
-    ///
-    /// # Errors
-    /// As the kernel says.
     pub fn add_neighbours_route(&mut self, index: u32, source: Ipv4Addr, prefix: u8) -> io::Result<Added> {
         let mask = u32::MAX.checked_shl(32 - u32::from(prefix.min(32))).unwrap_or(0);
         let network = Ipv4Addr::from_bits(source.to_bits() & mask);
@@ -68,7 +60,7 @@ impl Netlink {
         encode::attribute(&mut bytes, RTA_OIF, &index.to_ne_bytes());
         encode::attribute(&mut bytes, RTA_PREFSRC, &source.octets());
         let body = Body { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes };
-        added(self.change(vec![body]).remove(0))
+        added(self.change_one(body))
     }
 }
 

@@ -174,7 +174,7 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
             assert!(heard.iter().all(|heard| heard.ip == ours), "{heard:?}");
             (!heard.is_empty()).then_some(())
         });
-        right.run(move || crate::announce::Announcer::open("right").unwrap().announce_v6(ours).unwrap());
+        right.run(move || crate::announce::Announcer::open("right").unwrap().announce(ours.into()).unwrap());
         wait_for(&nothing, || {
             stand_in.answer(&mut ips).unwrap();
             ips.is_empty().then_some(())
