@@ -44,8 +44,11 @@ async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std
     // Anything may have happened before the socket was open.
     let mut batch = vec![KernelEvent::Overrun];
     loop {
-        let (mut news, replace) = (News::default(), batch.iter().any(|event| placement.depends_on(event)));
+        let (mut news, moves) = (News::default(), batch.iter().any(|event| placement.depends_on(event)));
         batch.drain(..).for_each(|event| news.add(event, &mut addresses.lock(), &mut carriers));
+        if news != News::default() {
+            kernel::changed();
+        }
         if news.overrun || !news.removed.is_empty() || !news.regained.is_empty() {
             repair::missing(addresses, &news.removed);
         }
@@ -56,7 +59,7 @@ async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std
             repair::order(&mut addresses.lock());
         }
         bursts.extend(news.regained.into_iter().map(|index| (index, Task::spawn(burst(addresses.clone(), index)))));
-        if replace {
+        if moves {
             placement.update();
         }
         arrivals.next().await?;
@@ -67,7 +70,7 @@ async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std
 }
 
 /// What a batch of events says.
-#[derive(Default)]
+#[derive(Default, PartialEq)]
 struct News {
     overrun: bool,
     /// A held address has failed duplicate detection.

@@ -10,12 +10,12 @@ use crate::hands::network::snapshot::Snapshot;
 use crate::hands::task::Locked;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Instant;
 
-fn look(addresses: &Addresses) -> Option<(Drift, Snapshot)> {
+fn look(addresses: &Addresses) -> Option<(Drift, Arc<Snapshot>)> {
     addresses.specs().next()?;
-    kernel::changed();
-    let snapshot = kernel::snapshot().map_err(|why| addresses.reporter.log(Level::Error, why)).ok()?;
+    let snapshot = kernel::recent().map_err(|why| addresses.reporter.log(Level::Error, why)).ok()?;
     Some((Drift::between(addresses.wanted(), &snapshot), snapshot))
 }
 
