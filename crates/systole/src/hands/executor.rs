@@ -50,7 +50,7 @@ pub struct Executor {
     shared: Arc<Shared>,
     groups: BTreeMap<GroupId, Arc<Runner>>,
     running: BTreeMap<GroupId, Running>,
-    /// Groups that ran by lines of before, and that no line goes on with.
+    /// Groups that the last daemon ran, and that are no longer in haresources.
     dropped: Vec<lines::Dropped>,
     /// Groups that are not stopped when heart is gone, for maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
@@ -67,7 +67,7 @@ pub struct Surroundings {
     pub run_dir: Option<PathBuf>,
 }
 
-/// Those of the groups, each with what has to end of its line of before, and those that only that life had.
+/// A runner for each group, with what has to end of its earlier line. Also the groups that only the last daemon had.
 fn runners(
     configuration: &Configuration,
     around: &Surroundings,

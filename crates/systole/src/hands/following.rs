@@ -1,7 +1,6 @@
 //! Asks on this node whether it leads, for a group that follows a leader, and tells heart whenever the answer changes.
 //! Not here: where the group runs for that (core).
 
-use super::agent::environment;
 use super::agent::process::{Call, Turn, exit_words};
 use super::task::Task;
 use super::watching::{answer, status};
@@ -90,9 +89,7 @@ async fn connect(url: &Url) -> std::io::Result<TcpStream> {
 
 /// As `grep` has it: 0 is yes, 1 is no, and everything else says that it could not tell.
 async fn program(path: &Path) -> (Lead, String) {
-    let environment = vec![("PATH".to_owned(), environment::PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
-    let call = Call { program: path.to_owned(), arguments: Vec::new(), environment, deadline: DEADLINE };
-    match call.run(&Turn::default()).await {
+    match Call::plain(path.to_owned(), [""; 0], DEADLINE).run(&Turn::default()).await {
         Err(error) => (Lead::Unclear, format!("{}: {error}", path.display())),
         Ok(finished) => {
             let lead = match finished.status.code() {

@@ -1,6 +1,7 @@
-//! A task that ends with its owner, and a value that tasks share.
+//! A task that ends with its owner, a value that tasks share, and waiting for what has no event.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// Runs until it is done or dropped.
@@ -18,6 +19,18 @@ impl Drop for Task {
     fn drop(&mut self) {
         self.0.abort();
     }
+}
+
+/// Tests a condition after each `pause`. False if it is not met `within` that time.
+pub async fn poll_until(within: Duration, pause: Duration, condition: impl Fn() -> bool) -> bool {
+    let end = tokio::time::Instant::now() + within;
+    while !condition() {
+        if tokio::time::Instant::now() >= end {
+            return false;
+        }
+        tokio::time::sleep(pause).await;
+    }
+    true
 }
 
 /// Clones share one value. A task that panics does not lock the others out.

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-/// Of each end so much is kept, in bytes.
+/// Bytes that are kept of each end.
 const HALF: usize = 32 * 1024;
 
 /// Lines and characters of output that fit into a log line.

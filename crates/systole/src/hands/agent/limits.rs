@@ -26,6 +26,16 @@ impl Default for Limits {
 }
 
 impl Limits {
+    pub(super) fn overruled(
+        self,
+        start: Option<Duration>,
+        stop: Option<Duration>,
+        monitor: Option<Duration>,
+    ) -> Limits {
+        let (start, stop) = (start.unwrap_or(self.start), stop.unwrap_or(self.stop));
+        Limits { start, stop, monitor: monitor.unwrap_or(self.monitor) }
+    }
+
     fn usual(kind: &Kind) -> Limits {
         let both = |limit| Limits { start: limit, stop: limit, ..Limits::default() };
         match kind {
@@ -40,28 +50,16 @@ impl Agent {
     /// What the files say of it, else what its metadata say, else what the files say of all, else what is usual.
     pub(super) async fn limits(&self) -> Limits {
         let given = self.limits.unwrap_or_else(|| Limits::usual(&self.kind));
-        let usual = Limits {
-            start: self.usual.start.unwrap_or(given.start),
-            stop: self.usual.stop.unwrap_or(given.stop),
-            monitor: self.usual.timeout.unwrap_or(given.monitor),
-        };
+        let usual = given.overruled(self.usual.start, self.usual.stop, self.usual.timeout);
         let stated = match &self.kind {
             Kind::Ocf(ocf) => ocf.limits(usual).await,
             _ => usual,
         };
-        Limits {
-            start: self.own.start.unwrap_or(stated.start),
-            stop: self.own.stop.unwrap_or(stated.stop),
-            monitor: self.own.timeout.unwrap_or(stated.monitor),
-        }
+        stated.overruled(self.own.start, self.own.stop, self.own.timeout)
     }
 
-    /// The failure of an action that had so much time and took so much: a limit of ours that ended it names the word that
-    /// changes it.
-    pub(super) async fn late(&self, action: Action, (had, took): (Duration, Duration), why: Failure) -> Failure {
-        if took < had {
-            return why;
-        }
+    /// A limit of ours has ended the action, so the failure says how to raise that limit.
+    pub(super) async fn late(&self, action: Action, why: Failure) -> Failure {
         let (name, word) = (self.word.split("::").next().unwrap_or_default(), action.word());
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
         Failure::from(format!(

@@ -146,16 +146,6 @@ enum Kind {
 }
 
 impl Agent {
-    /// The port at which it serves pages, if it is known to be a web server.
-    pub async fn web_port(&self) -> Option<u16> {
-        match &self.kind {
-            Kind::Apache(apache) => apache.port().await,
-            Kind::Systemd(_) | Kind::Script(_) | Kind::Ocf(_) => {
-                WEB.iter().any(|name| self.word.contains(name)).then_some(80)
-            }
-        }
-    }
-
     /// `None` for the kinds that are no agents: addresses and mail.
     pub fn new(resource: &Resource, group: &str, environment: &Arc<Environment>, bus: &systemd::Bus) -> Option<Agent> {
         let environment = Arc::clone(environment);
@@ -181,27 +171,14 @@ impl Agent {
         })
     }
 
-    /// Other limits than the usual ones; what an agent's metadata says still goes first.
+    /// `usual`: what the configuration says of all services. `retries`: how often its group may fail here, which includes restarts
+    /// by systemd. `limits` replace those that are usual for its kind.
     #[must_use]
-    pub fn with_limits(mut self, limits: Option<Limits>) -> Agent {
-        self.limits = limits;
-        self
-    }
-
-    /// How often its group may fail here. What another program starts again by itself fails as well.
-    #[must_use]
-    pub fn with_retries(mut self, retries: Retries) -> Agent {
+    pub fn configured(mut self, usual: &Watching, retries: Retries, limits: Option<Limits>) -> Agent {
         if let Kind::Systemd(unit) = &mut self.kind {
             unit.allow(retries);
         }
-        self
-    }
-
-    /// What the files say of all services.
-    #[must_use]
-    pub fn with_usual(mut self, usual: &Watching) -> Agent {
-        self.usual = usual.clone();
-        self
+        Agent { usual: usual.clone(), limits, ..self }
     }
 
     /// What can be learnt before it is needed (metadata, Apache's settings), so that a takeover need not wait.
@@ -320,7 +297,7 @@ impl Agent {
             let any = address.ip().is_loopback();
             return Some(((!any).then_some(address.ip()), address.port()));
         }
-        Some((None, self.web_port().await?))
+        WEB.iter().any(|name| self.word.contains(name)).then_some((None, 80))
     }
 
     /// How long a stop of what has failed may take before force, where force is ours to use.
@@ -346,34 +323,26 @@ impl Agent {
     /// # Errors
     /// When the agent says so, cannot be run, or does not end in time.
     pub async fn start(&self, turn: &Turn) -> Result<Started, Failure> {
-        let (limits, begun) = (self.limits().await, Instant::now());
-        let started = match &self.kind {
-            Kind::Script(script) => script.act(Action::Start, &limits, turn).await,
-            Kind::Ocf(ocf) => ocf.act(Action::Start, &limits, turn).await,
-            Kind::Systemd(unit) => unit.act(Action::Start, &limits).await,
-            Kind::Apache(apache) => apache.start(limits.start, turn).await,
-        };
-        match started {
-            Err(why) => Err(self.late(Action::Start, (limits.start, begun.elapsed()), why).await),
-            started => started,
-        }
+        self.act(Action::Start, self.limits().await, turn).await
     }
 
     /// One attempt of at most `within`.
-    ///
-    /// # Errors
-    /// As [`Agent::start`].
     pub async fn stop(&self, within: Duration, turn: &Turn) -> Result<Started, Failure> {
-        let (limits, begun) = (Limits { stop: within, ..self.limits().await }, Instant::now());
-        let stopped = match &self.kind {
-            Kind::Script(script) => script.act(Action::Stop, &limits, turn).await,
-            Kind::Ocf(ocf) => ocf.act(Action::Stop, &limits, turn).await,
-            Kind::Systemd(unit) => unit.act(Action::Stop, &limits).await,
-            Kind::Apache(apache) => apache.stop(within).await,
+        self.act(Action::Stop, Limits { stop: within, ..self.limits().await }, turn).await
+    }
+
+    async fn act(&self, action: Action, limits: Limits, turn: &Turn) -> Result<Started, Failure> {
+        let begun = Instant::now();
+        let done = match &self.kind {
+            Kind::Script(script) => script.act(action, &limits, turn).await,
+            Kind::Ocf(ocf) => ocf.act(action, &limits, turn).await,
+            Kind::Systemd(unit) => unit.act(action, &limits).await,
+            Kind::Apache(apache) if action == Action::Stop => apache.stop(limits.stop).await,
+            Kind::Apache(apache) => apache.start(limits.start, turn).await,
         };
-        match stopped {
-            Err(why) => Err(self.late(Action::Stop, (within, begun.elapsed()), why).await),
-            stopped => stopped,
+        match done {
+            Err(why) if begun.elapsed() >= action.limit(&limits) => Err(self.late(action, why).await),
+            done => done,
         }
     }
 }

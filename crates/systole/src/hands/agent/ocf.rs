@@ -12,7 +12,7 @@ use systole_config::Resource;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// Reading the metadata may take so long; they all state 5 s themselves.
+/// Reading the metadata may take this long; they all state 5 s themselves.
 const METADATA_LIMIT: Duration = Duration::from_secs(5);
 /// The pause before another try where that failed, as on a machine that is still booting.
 const METADATA_AGAIN: Duration = Duration::from_secs(60);
@@ -24,8 +24,8 @@ const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Ocf {
     path: PathBuf,
     environment: Environment,
-    /// An argument that is no `name=value`.
-    bad_argument: Option<String>,
+    /// An error if an argument is no `name=value`.
+    arguments: Result<(), String>,
     /// As last read, and when; nothing where the agent could not be asked.
     stated: Mutex<Option<(Option<Stated>, Instant)>>,
     /// It was started here, or found running. Some agents answer "not running" to every first look, and look only later.
@@ -55,10 +55,11 @@ impl Ocf {
             ("OCF_RA_VERSION_MINOR", "0".to_owned()),
         ];
         let fixed = fixed.into_iter().map(|(name, value)| (name.to_owned(), value));
+        let bad = resource.arguments.iter().find(|argument| parameter(argument).is_none());
         Ocf {
             path: [OCF_ROOT, "resource.d", provider, agent].iter().collect(),
             environment: base.with(fixed.chain(resource.arguments.iter().filter_map(parameter))),
-            bad_argument: resource.arguments.iter().find(|a| parameter(a).is_none()).cloned(),
+            arguments: bad.map_or(Ok(()), |bad| Err(format!("the argument {bad:?} must have the form name=value"))),
             stated: Mutex::default(),
             runs: AtomicBool::new(false),
         }
@@ -80,11 +81,7 @@ impl Ocf {
     /// The agent's own timeouts, `usual` where it states none.
     pub async fn limits(&self, usual: Limits) -> Limits {
         let stated = self.stated().await;
-        Limits {
-            start: stated.start.unwrap_or(usual.start),
-            stop: stated.stop.unwrap_or(usual.stop),
-            monitor: stated.monitor.unwrap_or(usual.monitor),
-        }
+        usual.overruled(stated.start, stated.stop, stated.monitor)
     }
 
     /// How often it wants to be asked, if it says so.
@@ -144,9 +141,7 @@ impl Ocf {
     /// # Errors
     /// Why a start would fail.
     pub async fn validate(&self, deadline: Duration) -> Result<(), String> {
-        if let Some(bad) = &self.bad_argument {
-            return Err(format!("the argument {bad:?} must have the form name=value"));
-        }
+        self.arguments.clone()?;
         let answer = self.run("validate-all", deadline, Duration::ZERO, &Turn::default()).await;
         startable::judge(&format!("{} validate-all", self.path.display()), answer, |code| matches!(code, 0 | 3 | 7 | 8))
     }
@@ -154,9 +149,7 @@ impl Ocf {
     /// # Errors
     /// When the agent says so, cannot be run, or does not end in time.
     pub async fn act(&self, action: Action, limits: &Limits, turn: &Turn) -> Result<Started, Failure> {
-        if let Some(bad) = &self.bad_argument {
-            return Err(Failure::from(format!("the argument {bad:?} must have the form name=value")));
-        }
+        self.arguments.clone()?;
         let finished = self.run(action.word(), action.limit(limits), Duration::ZERO, turn).await;
         let done = judge(action, finished.map_err(|why| Failure::of(action, &why))?)?;
         self.runs.store(action == Action::Start, Relaxed);

@@ -6,12 +6,14 @@
 //! never runs beside the remains of the last one.
 
 use crate::hands::agent::capture::Capture;
+use crate::hands::agent::environment::PATH;
 use crate::hands::agent::orphans::Noted;
 use crate::hands::agent::trusted;
 use crate::machine::family;
 use crate::machine::family::Leftover;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal};
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -21,6 +23,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
+use tokio::time::timeout;
 
 /// How long the dead may take to die after KILL; only a process stuck in the kernel needs more.
 pub const BURIAL: Duration = Duration::from_secs(5);
@@ -80,52 +83,76 @@ impl CallError {
 }
 
 impl Call {
-    /// Runs it to its end. Dropping the future kills the process and all its descendants.
-    ///
-    /// # Errors
-    /// [`CallError`]; a non-zero exit code is no error here.
-    pub async fn run(self, turn: &Turn) -> Result<Finished, CallError> {
-        let turn = Arc::clone(&turn.0).lock_owned().await;
-        let (program, deadline) = (self.program.display().to_string(), self.deadline);
-        let (tell, told) = oneshot::channel();
-        tokio::spawn(async move {
-            if let Some((process, tell)) = self.begin(turn, tell).await {
-                attend(process, deadline, tell).await;
-            }
-        });
-        told.await.unwrap_or_else(|_| Err(lost(program)))
+    /// With no environment except `PATH` and `LANG`.
+    pub fn plain(program: PathBuf, arguments: impl IntoIterator<Item: Into<OsString>>, deadline: Duration) -> Call {
+        let environment = vec![("PATH".to_owned(), PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
+        Call { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
     }
 
-    /// Starts a service that stays in the foreground and returns when `ready` does, which is told its process id.
-    /// From then on it lives on its own; only its death is awaited, so that no zombie remains.
-    /// Dropping the future before that kills it.
-    ///
-    /// # Errors
-    /// [`CallError`]; [`CallError::Ended`] when it ends before it is ready.
+    /// Runs it to its end. A non-zero exit code is no error. Dropping the future kills the process and all its descendants.
+    pub async fn run(self, turn: &Turn) -> Result<Finished, CallError> {
+        let attend = |mut process: Process, mut tell| async move {
+            let _noted = Noted::new(process.group);
+            let ended = process.wait(std::future::pending::<Infallible>(), &mut tell).await;
+            let finished = ended.map(|End::Exit(status, output)| {
+                let left = process.group.and_then(Leftover::find);
+                keep_open(process.pipe);
+                Finished { status, output, left }
+            });
+            drop(process.turn);
+            let _ = tell.send(finished);
+        };
+        self.in_task(turn, attend).await
+    }
+
+    /// Starts a service that stays in the foreground, and returns when `ready` does, which is given its process id. Dropping the
+    /// future before that kills the service. After that it is only reaped when it ends.
     pub async fn run_until<R>(self, turn: &Turn, ready: impl FnOnce(i32) -> R + Send + 'static) -> Result<(), CallError>
     where
         R: Future<Output = ()> + Send + 'static,
     {
-        let turn = Arc::clone(&turn.0).lock_owned().await;
-        let (program, deadline) = (self.program.display().to_string(), self.deadline);
-        let (tell, told) = oneshot::channel();
-        tokio::spawn(async move {
-            if let Some((process, tell)) = self.begin(turn, tell).await {
-                let ready = ready(process.child.id().and_then(|id| i32::try_from(id).ok()).unwrap_or_default());
-                attend_service(process, deadline, ready, tell).await;
+        let attend = |mut process: Process, mut tell| async move {
+            let result = process.wait(ready(Pid::as_raw(process.group)), &mut tell).await.and_then(|end| match end {
+                End::Ready(()) => Ok(()),
+                End::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
+            });
+            drop(process.turn);
+            // The caller has given up in the very moment of success, so the service must not stay.
+            if let Err(Ok(())) = tell.send(result) {
+                bury(&mut process.child).await;
             }
-        });
-        told.await.unwrap_or_else(|_| Err(lost(program)))
+            keep_open(process.pipe);
+            let _ = process.child.wait().await;
+        };
+        self.in_task(turn, attend).await
     }
 
-    /// Starts it in a thread of its own, because starting a program from a dead disk blocks. Where it does not begin it is told
-    /// why; what comes up after the deadline all the same is killed, and has the group's turn for a while.
-    async fn begin<T>(self, turn: OwnedMutexGuard<()>, mut tell: Tell<T>) -> Option<(Attended, Tell<T>)> {
+    async fn in_task<T: Send + 'static, F: Future<Output = ()> + Send>(
+        self,
+        turn: &Turn,
+        attend: impl FnOnce(Process, Tell<T>) -> F + Send + 'static,
+    ) -> Result<T, CallError> {
+        let turn = Arc::clone(&turn.0).lock_owned().await;
+        let (program, (tell, told)) = (self.program.display().to_string(), oneshot::channel());
+        tokio::spawn(async move {
+            if let Some((process, tell)) = self.begin(turn, tell).await {
+                attend(process, tell).await;
+            }
+        });
+        told.await
+            .map_err(|_| CallError::Wait { program, error: std::io::Error::other("the task that attends it ended") })?
+    }
+
+    /// Starts it in a thread of its own, because the disk on which the program lies may not answer. A process that comes up after
+    /// the deadline is killed, and keeps the group's turn for a while.
+    async fn begin<T>(self, turn: OwnedMutexGuard<()>, mut tell: Tell<T>) -> Option<(Process, Tell<T>)> {
         let (program, deadline) = (self.program.display().to_string(), self.deadline);
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
         let error = tokio::select! {
             started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
-                Ok((child, pipe)) => return Some((Attended { child, pipe, program, turn }, tell)),
+                Ok((child, pipe)) => {
+                    return Some((Process { group: group_of(&child), child, pipe, program, deadline, turn }, tell));
+                }
                 Err(error) => {
                     drop(turn);
                     let _ = tell.send(Err(CallError::Spawn { program, error }));
@@ -139,12 +166,11 @@ impl Call {
         let _ = tell.send(Err(CallError::Spawn { program, error }));
         let mut late = Box::pin(async move {
             if let Ok(Ok((mut child, _))) = starting.await {
-                let group = group_of(&child);
-                bury(&mut child, group).await;
+                bury(&mut child).await;
             }
         });
         // The disk may never answer, and the next job of the group has to begin.
-        if tokio::time::timeout(BURIAL, &mut late).await.is_err() {
+        if timeout(BURIAL, &mut late).await.is_err() {
             tokio::spawn(late);
         }
         drop(turn);
@@ -182,80 +208,44 @@ impl Call {
     }
 }
 
-fn lost(program: String) -> CallError {
-    CallError::Wait { program, error: std::io::Error::other("the task that attends it ended") }
-}
-
 type Tell<T> = oneshot::Sender<Result<T, CallError>>;
 
 /// A running process and the turn that it holds.
-struct Attended {
+struct Process {
     child: Child,
+    group: Option<Pid>,
     pipe: Receiver,
     program: String,
+    deadline: Duration,
     turn: OwnedMutexGuard<()>,
 }
 
-async fn attend(process: Attended, deadline: Duration, mut tell: Tell<Finished>) {
-    let Attended { mut child, mut pipe, program, turn } = process;
-    let group = group_of(&child);
-    let _noted = Noted::new(group);
-    let mut output = Capture::default();
-    let ended = tokio::select! {
-        status = watch(&mut child, &mut pipe, &mut output) => Some(status),
-        () = tokio::time::sleep(deadline) => None,
-        () = tell.closed() => None,
-    };
-    let result = match ended {
-        Some(Ok(status)) => {
-            drain_now(&pipe, &mut output);
-            let left = group.and_then(Leftover::find);
-            keep_open(pipe);
-            Ok(Finished { status, output, left })
-        }
-        Some(Err(error)) => Err(CallError::Wait { program, error }),
-        None => {
-            bury(&mut child, group).await;
-            drain_now(&pipe, &mut output);
-            Err(CallError::Deadline { program, after: deadline, output })
-        }
-    };
-    drop(turn);
-    // Nobody listens any more after a cancel; then there is nobody to tell either.
-    let _ = tell.send(result);
+enum End<R> {
+    Ready(R),
+    Exit(ExitStatus, Capture),
 }
 
-async fn attend_service(process: Attended, deadline: Duration, ready: impl Future<Output = ()>, mut tell: Tell<()>) {
-    let Attended { mut child, mut pipe, program, turn } = process;
-    let group = group_of(&child);
-    let mut output = Capture::default();
-    let result = tokio::select! {
-        biased;
-        () = tell.closed() => None,
-        ended = watch(&mut child, &mut pipe, &mut output) => Some(ended.map(Some)),
-        () = ready => Some(Ok(None)),
-        () = tokio::time::sleep(deadline) => None,
-    };
-    let result = match result {
-        Some(Ok(None)) => Ok(()),
-        Some(Ok(Some(status))) => {
-            drain_now(&pipe, &mut output);
-            Err(CallError::Ended { program, status, output })
+impl Process {
+    /// Waits for its exit or for `ready`. Kills it at its deadline, or when the caller gives up.
+    async fn wait<R, T>(&mut self, ready: impl Future<Output = R>, tell: &mut Tell<T>) -> Result<End<R>, CallError> {
+        let (program, mut output) = (self.program.clone(), Capture::default());
+        let exit = tokio::select! {
+            biased;
+            () = tell.closed() => None,
+            // An agent that floods its pipe uses up the task's budget. `timeout` looks at the clock all the same.
+            exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, &mut output)) => exit.ok(),
+            ready = ready => return Ok(End::Ready(ready)),
+        };
+        if exit.is_none() {
+            bury(&mut self.child).await;
         }
-        Some(Err(error)) => Err(CallError::Wait { program, error }),
-        None => {
-            bury(&mut child, group).await;
-            drain_now(&pipe, &mut output);
-            Err(CallError::Deadline { program, after: deadline, output })
+        drain_now(&self.pipe, &mut output);
+        match exit {
+            Some(Ok(status)) => Ok(End::Exit(status, output)),
+            Some(Err(error)) => Err(CallError::Wait { program, error }),
+            None => Err(CallError::Deadline { program, after: self.deadline, output }),
         }
-    };
-    drop(turn);
-    // Asked to stop in the very moment of its success: then it must not stay.
-    if let Err(Ok(())) = tell.send(result) {
-        bury(&mut child, group).await;
     }
-    keep_open(pipe);
-    let _ = child.wait().await;
 }
 
 fn group_of(child: &Child) -> Option<Pid> {
@@ -302,12 +292,12 @@ fn keep_open(pipe: Receiver) {
     let _ = reader.spawn();
 }
 
-async fn bury(child: &mut Child, group: Option<Pid>) {
-    if let Some(group) = group {
+async fn bury(child: &mut Child) {
+    if let Some(group) = group_of(child) {
         family::signal(group, Signal::KILL);
     }
     let _ = child.start_kill();
-    let _ = tokio::time::timeout(BURIAL, child.wait()).await;
+    let _ = timeout(BURIAL, child.wait()).await;
 }
 
 /// By a signal that comes from somebody else; what a program does wrong ends it with another one.

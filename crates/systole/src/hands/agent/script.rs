@@ -7,18 +7,19 @@ mod answer;
 use super::environment::Environment;
 use super::process::{Call, CallError, Finished, Turn, exit_words};
 use super::{Action, Failure, Limits, Started, State, judge};
+use crate::hands::task::Locked;
 use crate::machine::family::{Orphans, everybody};
 use crate::machine::scripts::cannot_answer;
 use crate::machine::scripts::speaks_to_systemd;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A daemon that finds a fault in its settings may need so long to end.
+/// A daemon that finds a fault in its settings may need this long to end.
 const DYING: Duration = Duration::from_secs(2);
 /// How often it is looked at meanwhile.
 const LOOK: Duration = Duration::from_millis(100);
@@ -46,7 +47,7 @@ pub struct Script {
     /// The exit code of its last answer, if that was a clear no: by its words, and by the code.
     denies: AtomicI32,
     /// What its last start here may have left alive.
-    left: Mutex<Option<Orphans>>,
+    left: Locked<Option<Orphans>>,
     /// The number of starts in a row that left no process and were followed by a denial.
     denials: AtomicU32,
 }
@@ -157,11 +158,11 @@ impl Script {
         let before = if doubted { everybody() } else { BTreeSet::new() };
         let finished = self.run(action, &[], limits, turn).await.map_err(|why| Failure::of(action, &why))?;
         let done = judge(action, finished)?;
-        *self.left() = None;
+        *self.left.lock() = None;
         if doubted {
             let own = self.path.file_stem().map(|name| format!("{}.service", name.to_string_lossy()));
             let may_be = |unit: &str| Some(unit) == own.as_deref() || speaks_to_systemd(&self.path);
-            *self.left() = Some(Orphans::since(&before, may_be));
+            *self.left.lock() = Some(Orphans::since(&before, may_be));
         }
         self.runs.store(action == Action::Start, Relaxed);
         // Nothing that it could harm runs by now, and its "stopped" may be what gives its answers a meaning.
@@ -184,12 +185,12 @@ impl Script {
     /// lives. Some are slow to write a pid file or to open their port; those live.
     pub async fn came_to_nothing(&self, limits: &Limits, turn: &Turn) -> bool {
         let end = Instant::now() + DYING;
-        while self.left().is_some() && self.status(limits, turn).await == State::Stopped {
+        while self.left.lock().is_some() && self.status(limits, turn).await == State::Stopped {
             let code = self.denies.load(Relaxed);
             if code == 0 {
                 break;
             }
-            let left = self.left().as_mut().map(|left| (left.any, left.live()));
+            let left = self.left.lock().as_mut().map(|left| (left.any, left.live()));
             match left {
                 Some((true, true)) if Instant::now() < end => tokio::time::sleep(LOOK).await,
                 None | Some((_, true)) => break,
@@ -199,10 +200,6 @@ impl Script {
             }
         }
         false
-    }
-
-    fn left(&self) -> MutexGuard<'_, Option<Orphans>> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs `script ARG.. ACTION`, with more in its environment.

@@ -8,7 +8,6 @@ use super::process::{Call, CallError, Finished, Turn, exit_words};
 use super::{Agent, Kind, trusted};
 pub use settings::question;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 /// What members before it bring, and what is not here while the group is somewhere else: what complains of that proves nothing.
 #[derive(Debug, Clone, Default)]
@@ -155,13 +154,6 @@ pub fn judge(program: &str, answer: Result<Finished, CallError>, well: impl Fn(i
         Err(error) if error.is_absent() => Err(error.to_string()),
         Err(_) => Ok(()),
     }
-}
-
-/// What is run for a question: nothing of our own environment.
-pub fn call(program: PathBuf, arguments: Vec<String>, deadline: Duration) -> Call {
-    let environment = [("PATH", super::environment::PATH), ("LANG", "C")];
-    let environment = environment.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-    Call { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
 }
 
 #[cfg(test)]

@@ -13,18 +13,18 @@ mod watch;
 mod whole;
 
 use super::{Action, Failure, Limits, Started, State};
+use crate::hands::task::Locked;
 use crate::seldom::Window;
 pub use bus::Bus;
 use bus::within;
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_core::Retries;
 use tokio::time::timeout;
 pub use watch::Tell;
 use whole::Whole;
 
-/// Whoever only wants to know something does not wait for long.
+/// The limit of a query that nothing depends on.
 const ASKED: Duration = Duration::from_secs(1);
 
 /// One unit.
@@ -32,19 +32,19 @@ const ASKED: Duration = Duration::from_secs(1);
 pub struct Unit {
     name: String,
     bus: Bus,
-    /// So often may systemd start it again by itself before that counts as a failure.
+    /// How often systemd may start it again by itself before that counts as a failure.
     retries: Retries,
     /// When it did, within the time that counts.
-    restarts: Mutex<Window>,
+    restarts: Locked<Window>,
     /// Units that were on their way for too long: they hear no TERM.
-    hung: Mutex<BTreeSet<String>>,
+    hung: Locked<BTreeSet<String>>,
 }
 
 impl Unit {
     /// A name without a type is a service, as systemctl has it.
     pub fn new(name: &str, bus: Bus) -> Unit {
         let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
-        Unit { name, bus, retries: Retries::default(), restarts: Mutex::default(), hung: Mutex::default() }
+        Unit { name, bus, retries: Retries::default(), restarts: Locked::default(), hung: Locked::default() }
     }
 
     /// How often systemd may start it again by itself.
@@ -88,7 +88,7 @@ impl Unit {
 
     /// What hangs hears no TERM, and systemd may have been told to wait for it for ever: it is killed, and has `patience` to die.
     async fn stop(&self, patience: Duration) -> zbus::Result<Option<Failure>> {
-        let hung = self.hung().clone();
+        let hung = self.hung.lock().clone();
         let stop = stop::stop(&self.bus, &self.name);
         let result = if hung.is_empty() {
             stop.await?
@@ -96,7 +96,7 @@ impl Unit {
             stop::kill(&self.bus, &hung).await?;
             match timeout(patience, stop).await {
                 Ok(result) => {
-                    self.hung().clear();
+                    self.hung.lock().clear();
                     result?
                 }
                 Err(_) => "timeout".to_owned(),
@@ -104,10 +104,6 @@ impl Unit {
         };
         let why = || format!("ended with {result:?} (see: systemctl status {})", self.name);
         Ok((result != "done").then(|| why().into()))
-    }
-
-    fn hung(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.hung.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

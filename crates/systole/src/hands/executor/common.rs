@@ -6,8 +6,9 @@ use super::member::Member;
 use super::runner::{Knowledge, Runner};
 use crate::hands::agent::process::Turn;
 use crate::hands::network::kernel;
+use crate::hands::task::Locked;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use systole_config::{Group, Resource, ResourceKind};
 use tokio::sync::OwnedMutexGuard;
@@ -23,7 +24,7 @@ pub struct Common {
     kind: ResourceKind,
     arguments: Vec<String>,
     turn: Arc<tokio::sync::Mutex<()>>,
-    known: Mutex<Known>,
+    known: Locked<Known>,
 }
 
 #[derive(Debug, Default)]
@@ -55,7 +56,7 @@ impl Commons {
         let common = |resources: &[&Resource]| {
             let best = resources.iter().min_by_key(|resource| sight(&resource.kind))?;
             let (kind, arguments) = (best.kind.clone(), best.arguments.clone());
-            Some(Arc::new(Common { kind, arguments, turn: Arc::default(), known: Mutex::default() }))
+            Some(Arc::new(Common { kind, arguments, turn: Arc::default(), known: Locked::default() }))
         };
         Commons(several.filter_map(|(identity, (resources, _))| Some((identity, common(&resources)?))).collect())
     }
@@ -90,7 +91,7 @@ impl Commons {
     }
 }
 
-/// Who sees best whether it runs, whoever has started it.
+/// The lower the number, the better a kind sees that the service runs, however it was started.
 fn sight(kind: &ResourceKind) -> u8 {
     match kind {
         ResourceKind::Apache => 0,
@@ -133,11 +134,11 @@ pub struct Handling {
 }
 
 impl Handling {
-    /// He has done it. `started`: it runs anew.
+    /// The start or stop is over. `started`: it runs anew.
     pub fn end(handling: Option<Handling>, started: bool) {
         let Some(mut handling) = handling else { return };
         if started {
-            handling.common.known().begun = Some(Instant::now());
+            handling.common.known.lock().begun = Some(Instant::now());
         }
         drop(handling.guard.take());
     }
@@ -156,17 +157,11 @@ impl Drop for Handling {
     }
 }
 
-impl Common {
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Runner {
     /// From now on it is asked what it needs.
     pub fn join_others(self: &Arc<Self>) {
         for (at, common) in &self.commons {
-            common.known().places.push((Arc::downgrade(self), *at));
+            common.known.lock().places.push((Arc::downgrade(self), *at));
         }
     }
 
@@ -180,7 +175,7 @@ impl Runner {
     /// The other groups that have the same service, each with its place in their lines.
     fn sharers(&self, at: usize) -> Vec<(Arc<Runner>, usize)> {
         let Some(common) = self.commons.get(&at) else { return Vec::new() };
-        let all: Vec<_> = common.known().places.iter().filter_map(|(r, at)| Some((r.upgrade()?, *at))).collect();
+        let all: Vec<_> = common.known.lock().places.iter().filter_map(|(r, at)| Some((r.upgrade()?, *at))).collect();
         all.into_iter().filter(|(runner, _)| runner.id != self.id).collect()
     }
 
@@ -221,7 +216,7 @@ impl Runner {
 
     /// Has another group started it anew since it failed for this one?
     pub fn is_mended(&self, at: usize) -> bool {
-        let begun = self.commons.get(&at).and_then(|common| common.known().begun);
+        let begun = self.commons.get(&at).and_then(|common| common.known.lock().begun);
         let failed = self.memory().failed_at;
         begun.zip(failed).is_some_and(|(begun, failed)| begun + JUST > failed)
     }

@@ -40,7 +40,7 @@ impl Runner {
             _ => Condition::Partial,
         };
         if condition == Condition::Stopped {
-            // Forgets the line of before where its addresses are not here either: what it had may belong to another one.
+            // Forgets the earlier line where its addresses are not here either: what it had may belong to another one.
             self.runs_by_earlier_line();
         }
         let condition = match condition {

@@ -7,10 +7,11 @@ use super::runner::Runner;
 use super::stop::Part;
 use crate::bridge::Level;
 use crate::hands::network::kernel;
+use crate::hands::task::Locked;
 use crate::state;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use systole_config::{Changes, Group};
 use systole_core::{GroupId, Outcome};
 
@@ -31,13 +32,13 @@ pub(super) struct Book {
     run_dir: PathBuf,
     groups: Vec<Group>,
     /// A part of a group that goes on, under the name of that, or a whole one that no line goes on with.
-    ending: Mutex<Vec<Group>>,
+    ending: Locked<Vec<Group>>,
 }
 
 impl Book {
     pub(super) fn new(run_dir: &Path, groups: &[Group], before: &[Group]) -> Book {
         let part = |group: &Group| Some(Group { id: group.id, ..ending(before, group)? });
-        let ending = Mutex::new(groups.iter().filter_map(part).collect());
+        let ending = Locked::new(groups.iter().filter_map(part).collect());
         Book { run_dir: run_dir.to_owned(), groups: groups.to_vec(), ending }
     }
 
@@ -45,15 +46,11 @@ impl Book {
         &self.run_dir
     }
 
-    fn ending(&self) -> MutexGuard<'_, Vec<Group>> {
-        self.ending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// # Errors
     /// As the kernel says.
     pub(super) fn write(&self) -> std::io::Result<()> {
         let (mut groups, mut gone) = (self.groups.clone(), Vec::new());
-        for ending in self.ending().iter() {
+        for ending in self.ending.lock().iter() {
             match groups.iter_mut().find(|group| group.id == ending.id) {
                 Some(group) => group.resources.extend(ending.resources.iter().cloned()),
                 None => gone.push(ending.clone()),
@@ -65,12 +62,12 @@ impl Book {
 
     /// That is about to be stopped. A directory that cannot be written was told of at the start.
     fn begins(&self, group: Group) {
-        self.ending().push(group);
+        self.ending.lock().push(group);
         let _ = self.write();
     }
 
     fn has_ended(&self, id: GroupId) {
-        self.ending().retain(|group| group.id != id);
+        self.ending.lock().retain(|group| group.id != id);
         let _ = self.write();
     }
 }

@@ -70,9 +70,7 @@ pub fn of_group(
     let settings = configuration.core.groups.iter().find(|settings| settings.id == group.id);
     let retries = settings.map(|settings| settings.retries).unwrap_or_default();
     let one = |resource: &Resource| match (&resource.kind, Agent::new(resource, &group.key, environment, bus)) {
-        (_, Some(agent)) => {
-            Member::Agent(Box::new(agent.with_limits(around.limits).with_usual(usual).with_retries(retries)))
-        }
+        (_, Some(agent)) => Member::Agent(Box::new(agent.configured(usual, retries, around.limits))),
         (ResourceKind::MailTo, None) => {
             Member::Mail(MailTo::new(&resource.arguments, &group.key, me, around.mailer.clone()))
         }

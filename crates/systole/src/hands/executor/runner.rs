@@ -11,14 +11,14 @@ use crate::hands::agent::Agent;
 use crate::hands::agent::process::Turn;
 use crate::hands::network::{Handover, service};
 use crate::hands::services::{UnderWay, What};
-use crate::hands::task::Task;
+use crate::hands::task::{Locked, Task};
 use crate::hands::watching::{self, Question};
 use crate::hands::work::Report;
 use crate::machine::family::Leftover;
 use crate::protocol::decision::Stage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use systole_config::Group;
 use systole_config::address::AddressSpec;
@@ -105,13 +105,13 @@ pub struct Runner {
     /// Where planned moves can do without a lost connection.
     handover: Option<Handover>,
     pub(super) shared: Arc<Shared>,
-    memory: Mutex<Memory>,
+    memory: Locked<Memory>,
 }
 
 impl Runner {
     /// `pair`: the cluster has two nodes.
     pub(super) fn new(group: &Group, members: Vec<Member>, shared: Arc<Shared>, pair: bool) -> Runner {
-        let (turn, memory) = (Turn::default(), Mutex::default());
+        let (turn, memory) = (Turn::default(), Locked::default());
         let mut services = members.iter().filter(|member| matches!(member, Member::Agent(_))).peekable();
         // What is to be started on the other node first would only be waited for longer.
         let possible = pair && services.peek().is_some() && services.all(Member::is_warm);
@@ -186,7 +186,7 @@ impl Runner {
     }
 
     pub fn memory(&self) -> MutexGuard<'_, Memory> {
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+        self.memory.lock()
     }
 
     pub fn note(&self, level: Level, text: String) {
@@ -280,7 +280,7 @@ impl Runner {
         }
     }
 
-    /// Who has its addresses now, and whether a service answers through a living one.
+    /// Does a machine have its addresses, and does a service answer there?
     pub async fn probe(&self, span: Duration) -> Wire {
         let (probes, specs) = (&self.shared.network.probes, self.specs());
         match self.web_port().await {
@@ -292,7 +292,7 @@ impl Runner {
     async fn web_port(&self) -> Option<u16> {
         for member in &self.members {
             if let Member::Agent(agent) = member
-                && let Some(port) = agent.web_port().await
+                && let Some((_, port)) = agent.web().await
             {
                 return Some(port);
             }

@@ -14,7 +14,7 @@ use crate::protocol::decision::{Mark, Stage};
 use systole_core::Outcome;
 use systole_sys::wait::monotonic_ns;
 
-/// A start that somebody else has killed is repeated so often; whoever goes on killing makes this node a bad place.
+/// How often a start is repeated that somebody else has killed. If the killing goes on, the start has failed.
 const KILLED_MAX: usize = 2;
 
 impl Runner {

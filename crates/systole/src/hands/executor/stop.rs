@@ -9,6 +9,7 @@ use crate::bridge::Level;
 use crate::hands::agent::{Action, Agent, State};
 use crate::hands::native::mailto::{MailTo, Occasion};
 use crate::hands::services::What;
+use crate::hands::task::poll_until;
 use crate::machine::family::Leftover;
 use crate::protocol::decision::{Mark, Stage};
 use rustix::process::Signal;
@@ -19,9 +20,9 @@ use tokio::time::Instant;
 
 /// Between two attempts, as Heartbeat has it; the first retry comes sooner, as many troubles are short.
 const RETRY: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
-/// No other try is begun after so long.
+/// No other try is begun after this time.
 const TRIES: Duration = Duration::from_secs(60);
-/// So long may what an agent left take to obey TERM, and then to die of KILL.
+/// How long the processes that an agent left may take to obey TERM, and then to die of KILL.
 const OBEY: Duration = Duration::from_secs(5);
 /// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(10);
@@ -167,7 +168,7 @@ impl Runner {
             None => agent.stop_limit().await,
         };
         let begun = Instant::now();
-        // A stop may need long; one that fails at once is not tried for so long.
+        // A stop may need long; one that fails at once is not tried for that long.
         let (end, last) = (begun + limit, begun + limit.min(TRIES));
         let (mut pauses, mut before) = (pauses(), None);
         self.note(Level::Info, format!("Running {}", agent.command(Action::Stop)));
@@ -217,10 +218,11 @@ impl Runner {
         let left = self.memory().left.get(&at).cloned();
         let Some(left) = left.filter(Leftover::lives) else { return Err(why) };
         self.note(Level::Error, format!("{}: {why}; ending its processes by force", agent.word));
+        let gone = || poll_until(OBEY, LOOK, || !left.lives());
         left.signal(Signal::TERM);
-        if !gone(&left).await {
+        if !gone().await {
             left.signal(Signal::KILL);
-            gone(&left).await;
+            gone().await;
         }
         // The dead may be seen as living until init has reaped them.
         let end = Instant::now() + OBEY;
@@ -252,13 +254,4 @@ impl Runner {
 fn pauses() -> impl Iterator<Item = Duration> {
     let [first, second, rest] = RETRY;
     [first, second].into_iter().chain(std::iter::repeat(rest))
-}
-
-async fn gone(left: &Leftover) -> bool {
-    let wait = async {
-        while left.lives() {
-            tokio::time::sleep(LOOK).await;
-        }
-    };
-    tokio::time::timeout(OBEY, wait).await.is_ok()
 }

@@ -8,10 +8,12 @@ mod layout;
 
 use crate::hands::agent::process::{Call, Turn};
 use crate::hands::agent::{Action, Failure, Started, State, readiness};
+use crate::hands::task::poll_until;
 use crate::machine::family::Kin;
 use crate::machine::listening;
 use layout::Layout;
 use rustix::process::{Pid, PidfdFlags, Resource, Signal};
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::Path;
@@ -22,7 +24,7 @@ use tokio::sync::Mutex;
 
 /// How often a starting Apache is looked at; Debian's serves after some 20 ms.
 const LOOK: Duration = Duration::from_millis(1);
-/// Of the time for a stop, so much is kept for KILL.
+/// The part of the time for a stop that is kept for KILL.
 const FOR_KILL: Duration = Duration::from_secs(2);
 /// Before another look at what could not be looked at.
 const UNREADABLE: Duration = Duration::from_secs(1);
@@ -72,20 +74,12 @@ impl Apache {
     /// # Errors
     /// They cannot be read, or it is not installed.
     pub async fn question(&self, deadline: Duration) -> Result<Call, String> {
-        let layout = self.layout().await?;
-        // It wants those that vanish at a reboot.
-        layout.make_directories()?;
-        let mut arguments = layout.arguments.clone();
-        arguments.push("-t".into());
-        Ok(Call { program: layout.program.clone(), arguments, environment: layout.environment.clone(), deadline })
+        let mut call = self.layout().await?.call(deadline)?;
+        call.arguments.push("-t".into());
+        Ok(call)
     }
 
-    /// Where it answers, by its settings on this node.
-    pub async fn port(&self) -> Option<u16> {
-        Some(self.listen().await?.port())
-    }
-
-    /// The same with the address; loopback where it listens everywhere.
+    /// Where it answers, by its settings on this node. Loopback if it listens everywhere.
     pub async fn listen(&self) -> Option<SocketAddr> {
         self.layout().await.ok()?.listen()
     }
@@ -94,13 +88,10 @@ impl Apache {
     pub async fn ended(&self) -> String {
         let mut known = None;
         loop {
-            let layout = match self.layout().await {
-                Ok(layout) => layout,
-                Err(_) => {
-                    // Somebody edits its settings just now; what runs goes on.
-                    tokio::time::sleep(UNREADABLE).await;
-                    continue;
-                }
+            let Ok(layout) = self.layout().await else {
+                // Somebody is editing its settings. What runs goes on.
+                tokio::time::sleep(UNREADABLE).await;
+                continue;
             };
             let Some((pid, handle)) = main_process(&layout) else {
                 return match known {
@@ -141,21 +132,9 @@ impl Apache {
             self.stop(within).await?;
         }
         kill_remains(&layout);
-        let gone = tokio::time::timeout(FOR_KILL, async {
-            while !remains(&layout).is_empty() {
-                tokio::time::sleep(LOOK).await;
-            }
-        });
         // If they do not go, the start fails and says that the port is taken.
-        let _ = gone.await;
-        layout.make_directories()?;
-        let call = Call {
-            program: layout.program.clone(),
-            arguments: layout.arguments.clone(),
-            environment: layout.environment.clone(),
-            deadline: within,
-        };
-        let running = call.run_until(turn, move |pid| is_ready(layout, pid)).await;
+        poll_until(FOR_KILL, LOOK, || remains(&layout).is_empty()).await;
+        let running = layout.call(within)?.run_until(turn, move |pid| is_ready(layout, pid)).await;
         running.map(|()| Started::default()).map_err(|why| Failure::of(Action::Start, &why))
     }
 
@@ -177,20 +156,13 @@ impl Apache {
             }
         }
         kill_remains(&layout);
-        let gone = tokio::time::timeout(FOR_KILL, async {
-            while main_process(&layout).is_some() || !remains(&layout).is_empty() {
-                tokio::time::sleep(LOOK).await;
-            }
-        });
-        match gone.await {
-            Ok(()) => {
-                self.stopping.store(false, Ordering::Relaxed);
-                // After KILL the file is stale; Apache itself removes it after TERM.
-                let _ = std::fs::remove_file(&layout.pid_file);
-                Ok(Started::default())
-            }
-            Err(_) => Err(format!("stop failed: processes of {} survive KILL", layout.program.display()).into()),
+        if !poll_until(FOR_KILL, LOOK, || main_process(&layout).is_none() && remains(&layout).is_empty()).await {
+            return Err(format!("stop failed: processes of {} survive KILL", layout.program.display()).into());
         }
+        self.stopping.store(false, Ordering::Relaxed);
+        // After KILL the file is stale. After TERM Apache removes it itself.
+        let _ = std::fs::remove_file(&layout.pid_file);
+        Ok(Started::default())
     }
 }
 
@@ -208,7 +180,7 @@ fn is_apache(pid: i32, program: &Path) -> bool {
 
 /// A process that is being killed loses its program before its sockets, and holds the port for that moment.
 fn is_dying(pid: i32) -> bool {
-    let gone = |error: std::io::Error| error.kind() == std::io::ErrorKind::NotFound;
+    let gone = |error: std::io::Error| error.kind() == ErrorKind::NotFound;
     std::fs::read_link(format!("/proc/{pid}/exe")).is_err_and(gone)
 }
 
@@ -262,14 +234,10 @@ async fn is_ready(layout: Arc<Layout>, pid: i32) {
     let listen = layout.listen();
     loop {
         if written_pid(&layout).is_some_and(|written| written.as_raw_pid() == pid) {
-            match listen {
-                None => return,
-                Some(address) => match tokio::net::TcpStream::connect(address).await {
-                    Ok(_) => return,
-                    Err(e) if e.kind() == std::io::ErrorKind::ConnectionRefused => {}
-                    // No way to it from here (the loopback interface is down, or the address comes later).
-                    Err(_) => return,
-                },
+            let Some(address) = listen else { return };
+            // Any other error means no route from here: the loopback interface is down, or the address comes later.
+            if !tokio::net::TcpStream::connect(address).await.is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused) {
+                return;
             }
         }
         tokio::time::sleep(LOOK).await;

@@ -142,7 +142,7 @@ impl Ear {
         .await;
     }
 
-    /// Operation (1 request, 2 reply) and address of each gratuitous one so far. Who listens for rivals asks too, and this
+    /// Operation (1 request, 2 reply) and address of each gratuitous one so far. The watch for rivals asks too, and this
     /// machine's other card answers.
     fn heard(&self) -> Vec<(u8, [u8; 4])> {
         let mut all = Vec::new();

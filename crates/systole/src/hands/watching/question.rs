@@ -1,7 +1,6 @@
 //! One question to a service: a page, a port, a process, a program of the operator.
 //! Not here: how often, and what follows (watching.rs).
 
-use crate::hands::agent::environment;
 use crate::hands::agent::process::{Call, CallError, Turn, exit_words};
 use crate::machine::family::Kin;
 use std::fmt;
@@ -220,9 +219,7 @@ fn runs(name: &str) -> bool {
 }
 
 async fn run(path: &std::path::Path, deadline: Duration, turn: &Turn) -> Result<(), String> {
-    let environment = vec![("PATH".to_owned(), environment::PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
-    let call = Call { program: path.to_owned(), arguments: Vec::new(), environment, deadline };
-    match call.run(turn).await {
+    match Call::plain(path.to_owned(), [""; 0], deadline).run(turn).await {
         Ok(finished) if finished.status.success() => Ok(()),
         Ok(finished) => {
             Err(format!("{} gave {}{}", path.display(), exit_words(finished.status), finished.output.said()))

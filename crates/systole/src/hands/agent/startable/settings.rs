@@ -1,7 +1,6 @@
 //! Programs that say whether they could run by their settings, and change nothing for it.
 //! Not here: when they are asked.
 
-use super::call;
 use crate::hands::agent::process::Call;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,9 +33,8 @@ fn own(name: &str) -> Option<&'static Own> {
 /// That of a program that is started so; `arguments`: without its name.
 pub fn question(program: &Path, arguments: &[String], deadline: Duration) -> Option<Call> {
     let own = own(program.file_name()?.to_str()?)?;
-    let more = arguments.iter().filter(|_| own.more).cloned();
-    let words = own.words.iter().map(|word| (*word).to_owned()).chain(more).collect();
-    Some(call(program.to_owned(), words, deadline))
+    let more = arguments.iter().filter(|_| own.more).map(String::as_str);
+    Some(Call::plain(program.to_owned(), own.words.iter().copied().chain(more), deadline))
 }
 
 /// That of the program by which a script is called.
@@ -46,6 +44,5 @@ pub fn question_of_name(name: &str, deadline: Duration) -> Option<Call> {
     let own = own(name)?;
     let program = ["/usr/sbin", "/usr/bin", "/usr/local/sbin"].map(|dir| PathBuf::from(dir).join(name));
     let program = program.into_iter().find(|program| program.exists())?;
-    let words = own.words.iter().chain(own.usual).map(|word| (*word).to_owned()).collect();
-    Some(call(program, words, deadline))
+    Some(Call::plain(program, own.words.iter().chain(own.usual), deadline))
 }

@@ -7,7 +7,6 @@ use super::whole::Whole;
 use crate::hands::agent::{Limits, State};
 use crate::hands::services::What;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -22,7 +21,7 @@ pub struct Course {
     ran: BTreeSet<String>,
     /// Those on their way: in which state, and since when.
     moving: BTreeMap<String, (String, Instant)>,
-    /// So often had systemd started each of them again by itself.
+    /// How often systemd had started each of them again by itself.
     restarts: BTreeMap<String, u32>,
     /// When the next one will have been on its way for too long.
     pub due: Option<Instant>,
@@ -116,14 +115,14 @@ impl Unit {
         if unit.pauses() {
             return Some(format!("{name} has ended, and for {seconds} s nothing has come of its restart {see}"));
         }
-        self.hung().insert(unit.name.clone());
+        self.hung.lock().insert(unit.name.clone());
         Some(format!("{name} is {state} for {seconds} s, and nobody here has asked for that {see}"))
     }
 
-    /// systemd has started it again by itself so many times more. Gives a sentence when that is a failure.
+    /// systemd has started it again by itself this many more times. Gives a sentence when that is a failure.
     fn restarted(&self, name: &str, times: u32) -> Option<String> {
         let now = std::time::Instant::now();
-        let mut restarts = self.restarts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut restarts = self.restarts.lock();
         // One more than are allowed says it all.
         let too_many = self.retries.count.saturating_add(1);
         (0..times.min(too_many)).for_each(|_| restarts.add(now));

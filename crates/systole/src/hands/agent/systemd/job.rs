@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use zbus::{Message, OwnedObjectPath, Proxy};
 
-/// The signal of the end can be lost, as around `systemctl daemon-reexec`: so often it is asked whether the job is still there.
+/// The signal of its end can be lost, as around `systemctl daemon-reexec`. So the job is also looked for at this interval.
 const LOOK: Duration = Duration::from_secs(2);
 /// While systemd executes itself anew it answers nobody; this many looks in a row may fail.
 const LOOKS: u32 = 15;

@@ -19,7 +19,7 @@ const CONFIGURATIONS: [&str; 4] = [
     "/usr/local/apache2/conf/httpd.conf",
 ];
 
-/// The shell may take so long over `envvars`.
+/// The shell may take this long over `envvars`.
 const ENVVARS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Prints the environment after reading `$1`, entries ended by zero bytes, and the ids of the user Apache runs as.
@@ -109,11 +109,8 @@ impl Layout {
         modified(&self.envvars) == self.stamp
     }
 
-    /// Makes the directories that vanish at a reboot, as the init script does.
-    ///
-    /// # Errors
-    /// As the system says, with the directory.
-    pub fn make_directories(&self) -> Result<(), String> {
+    /// How it is run. First makes the directories that vanish at a reboot, as the init script does.
+    pub fn call(&self, deadline: Duration) -> Result<Call, String> {
         for (path, owned) in &self.directories {
             if path.is_dir() {
                 continue;
@@ -124,7 +121,8 @@ impl Layout {
                 owner.map_err(|e| format!("cannot give {} to the user of Apache: {e}", path.display()))?;
             }
         }
-        Ok(())
+        let (arguments, environment) = (self.arguments.clone(), self.environment.clone());
+        Ok(Call { program: self.program.clone(), arguments, environment, deadline })
     }
 
     /// Where the first `Listen` says that it will answer; read anew, as the file may have been edited.
@@ -139,14 +137,9 @@ fn modified(path: &Path) -> Option<SystemTime> {
 }
 
 async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, String>, String> {
-    let environment = [("PATH", PATH.to_owned()), ("LANG", "C".to_owned())];
-    let confdir = ("APACHE_CONFDIR", directory.display().to_string());
-    let call = Call {
-        program: "/bin/sh".into(),
-        arguments: vec!["-c".into(), READ_ENVVARS.into(), "sh".into(), file.as_os_str().to_owned()],
-        environment: environment.into_iter().chain([confdir]).map(|(n, v)| (n.to_owned(), v)).collect(),
-        deadline: ENVVARS_LIMIT,
-    };
+    let mut call = Call::plain("/bin/sh".into(), ["-c", READ_ENVVARS, "sh"], ENVVARS_LIMIT);
+    call.arguments.push(file.into());
+    call.environment.push(("APACHE_CONFDIR".to_owned(), directory.display().to_string()));
     let finished = call.run(&Turn::default()).await.map_err(|e| format!("{}: {e}", file.display()))?;
     if !finished.status.success() {
         return Err(format!("{} cannot be read by the shell{}", file.display(), finished.output.said()));
@@ -159,12 +152,7 @@ async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, 
 
 /// What was decided when the program was built, as it prints it itself, whatever it thinks of its configuration.
 async fn settings(program: &Path) -> Result<String, String> {
-    let call = Call {
-        program: program.to_owned(),
-        arguments: vec!["-V".into()],
-        environment: vec![("PATH".to_owned(), PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())],
-        deadline: ENVVARS_LIMIT,
-    };
+    let call = Call::plain(program.to_owned(), ["-V"], ENVVARS_LIMIT);
     let finished = call.run(&Turn::default()).await.map_err(|e| format!("{}: {e}", program.display()))?;
     Ok(finished.output.text())
 }

@@ -9,7 +9,6 @@ use crate::hands::agent::environment::PATH;
 use crate::hands::agent::process::{Call, Turn, exit_words};
 use crate::hands::network::snapshot::Segment;
 use crate::hands::network::wire::{Mac, spell};
-use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -193,13 +192,7 @@ pub fn possible() -> Result<(), String> {
 /// Has the kernel take all of it at once, or nothing. `done`: does the kernel have it? The program itself ends later: it waits
 /// until every processor has forgotten what was there before. `turn` is its own until then.
 pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(), String> {
-    let call = Call {
-        program: program()?,
-        arguments: arguments(text),
-        environment: vec![("PATH".to_owned(), PATH.to_owned())],
-        deadline: LIMIT,
-    };
-    let mut run = std::pin::pin!(call.run(turn));
+    let mut run = std::pin::pin!(Call::plain(program()?, arguments(text), LIMIT).run(turn));
     let ended = loop {
         tokio::select! {
             ended = &mut run => break ended,
@@ -214,7 +207,7 @@ pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(),
 }
 
 /// The program puts its arguments together again.
-fn arguments(text: &str) -> Vec<OsString> {
+fn arguments(text: &str) -> Vec<String> {
     let mut all = vec![String::new()];
     for line in text.split_inclusive('\n') {
         match all.last_mut() {
@@ -222,5 +215,5 @@ fn arguments(text: &str) -> Vec<OsString> {
             _ => all.push(line.to_owned()),
         }
     }
-    all.into_iter().map(OsString::from).collect()
+    all
 }
