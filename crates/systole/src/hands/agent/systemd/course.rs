@@ -126,7 +126,7 @@ impl Unit {
         // One more than are allowed says it all.
         let too_many = self.retries.count.saturating_add(1);
         (0..times.min(too_many)).for_each(|_| restarts.add(now));
-        let count = restarts.count(now, self.retries.within);
+        let count = restarts.count(now, self.retries.within).min(too_many as usize);
         (times > 0 && count >= too_many as usize).then(|| {
             let minutes = self.retries.within.as_secs().div_ceil(60);
             format!(
