@@ -59,8 +59,14 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8, Failure> {
         let opened = Book::open(&paths.run_dir).map_err(|error| refused(error.to_string()))?;
         let mut opened = opened.ok_or_else(|| refused("another drill is under way".to_owned()))?;
         if let Some(back) = opened.read() {
-            println!("an earlier drill was interrupted: {} goes back to {}", back.group, back.node);
-            drill.go_back(&mut opened, &back).map_err(|why| (exit::REFUSED, why))?;
+            let name = seen
+                .status
+                .groups
+                .iter()
+                .find(|group| group.key == back.group)
+                .map_or(&*back.group, GroupStatus::label);
+            println!("an earlier drill was interrupted: {name} goes back to {}", back.node);
+            drill.go_back(&mut opened, &back, name).map_err(|why| (exit::REFUSED, why))?;
             seen = look(paths)?;
         }
         book = Some(opened);
@@ -123,18 +129,23 @@ fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>, String> {
         return Err("every group here follows a leader: switch that over, and they go with it".to_owned());
     }
     if chosen.is_empty() {
-        return Err(format!("no group is called {:?}; the groups are {}", wanted.unwrap_or_default(), keys.join(", ")));
+        let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();
+        return Err(format!(
+            "no group is called {:?}; the groups are {}",
+            wanted.unwrap_or_default(),
+            names.join(", ")
+        ));
     }
     if let Some(group) = status.groups.iter().find(|group| {
         matches!(group.here, ClaimState::Starting | ClaimState::Stopping | ClaimState::Want)
             || group.since_ms < SETTLED_MS
     }) {
-        return Err(format!("{} has just moved or is about to; try again in ten seconds", group.key));
+        return Err(format!("{} has just moved or is about to; try again in ten seconds", group.label()));
     }
     let step = |group: &&GroupStatus| {
-        let home = group.owners.first().ok_or_else(|| format!("{} runs nowhere", group.key))?.clone();
+        let home = group.owners.first().ok_or_else(|| format!("{} runs nowhere", group.label()))?.clone();
         let to = if home == status.node { other.clone() } else { status.node.clone() };
-        Ok(Step { group: group.key.clone(), from: home, to })
+        Ok(Step { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
     };
     chosen.iter().map(step).collect()
 }

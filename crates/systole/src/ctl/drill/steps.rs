@@ -4,7 +4,7 @@
 use crate::ctl::client::{Client, ClientError, TestNotices};
 use crate::hands::drill::{Book, WayBack};
 use crate::paths::Paths;
-use crate::text::clean;
+use crate::text::{clean, quoted};
 use std::fmt;
 use std::time::{Duration, Instant};
 use systole_core::{Ask, NodeName};
@@ -20,14 +20,15 @@ const AGAIN: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     pub group: String,
+    pub name: String,
     pub from: NodeName,
     pub to: NodeName,
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Step { group, from, to } = self;
-        write!(f, "{group} moves from {from} to {to}, and back")
+        let Step { name, from, to, .. } = self;
+        write!(f, "{name} moves from {from} to {to}, and back")
     }
 }
 
@@ -84,17 +85,17 @@ impl Drill<'_> {
         let begun = Instant::now();
         let went = self.ask(&step.group, &step.to, MOVES_WITHIN);
         match &went {
-            Ok(()) => println!("{} runs on {}, after {:.1} s", step.group, step.to, begun.elapsed().as_secs_f64()),
-            Err(why) => println!("{} does not run on {}: {why}", step.group, step.to),
+            Ok(()) => println!("{} runs on {}, after {:.1} s", step.name, step.to, begun.elapsed().as_secs_f64()),
+            Err(why) => println!("{} does not run on {}: {why}", step.name, step.to),
         }
-        self.go_back(book, &back)?;
-        went.map_err(|why| format!("{} could not serve {}: {why}", step.to, step.group))
+        self.go_back(book, &back, &step.name)?;
+        went.map_err(|why| format!("{} could not serve {}: {why}", step.to, step.name))
     }
 
     /// # Errors
     /// Where it could not go back. The way back is then forgotten, or a daemon
     /// that is restarted much later would move it.
-    pub fn go_back(&mut self, book: &mut Book, back: &WayBack) -> Result<(), String> {
+    pub fn go_back(&mut self, book: &mut Book, back: &WayBack, name: &str) -> Result<(), String> {
         let begun = Instant::now();
         loop {
             let why = match self.ask(&back.group, &back.node, MOVES_WITHIN) {
@@ -102,15 +103,15 @@ impl Drill<'_> {
                 Err(why) => why,
             };
             if begun.elapsed() >= BACK_WITHIN {
-                let WayBack { group, node } = back;
+                let (group, node) = (quoted(name), &back.node);
                 let _ = book.clear();
                 return Err(format!(
-                    "{group} cannot go back to {node}: {why}; when that is mended: systole move {group} {node}"
+                    "{name} cannot go back to {node}: {why}; when that is mended: systole move {group} {node}"
                 ));
             }
             std::thread::sleep(AGAIN);
         }
-        println!("{} is on {} again, after {:.1} s", back.group, back.node, begun.elapsed().as_secs_f64());
+        println!("{name} is on {} again, after {:.1} s", back.node, begun.elapsed().as_secs_f64());
         book.clear().map_err(|error| error.to_string())
     }
 
