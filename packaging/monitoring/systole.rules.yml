@@ -1,28 +1,44 @@
-# Alert rules for Prometheus. Scrape both nodes: one alone cannot tell "nobody" from "the other one".
+# Alert rules for Prometheus. Scrape both nodes, every 60 s or more often.
+# Prometheus asks each node at a moment of its own, so a sum over both would count a planned move as no owner or as two.
+# These rules rest on durations that each node measures itself.
+# The label `pair` holds the names of the nodes. Where two pairs have the same names, set it on their targets.
 groups:
   - name: systole
     rules:
       - alert: SystoleNobodyServes
-        expr: sum by (group) (systole_group_held) == 0
-        for: 15s
+        expr: min by (pair, group, name) (systole_group_down_seconds) > 15
         labels: { severity: critical }
         annotations:
-          summary: "Nobody serves {{ $labels.group }}"
-          description: "On either machine: systole status, then systole why."
+          summary: "{{ $labels.name }} is down for {{ $value | humanizeDuration }} ({{ $labels.pair }})"
+          description: "On either node: systole status, then systole why."
+      # Each sample says from when to when a node ran the group. The spans must overlap by more than a scrape takes.
       - alert: SystoleTwoServe
-        expr: sum by (group) (systole_group_held) > 1
-        for: 5s
+        expr: |
+          count by (pair, group, name) (systole_group_held_seconds > 0) > 1
+          and
+            min by (pair, group, name) (timestamp(systole_group_held_seconds) and systole_group_held_seconds > 0)
+          - max by (pair, group, name) (timestamp(systole_group_held_seconds) - (systole_group_held_seconds > 0))
+          > 5
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} machines have {{ $labels.group }} at once"
-          description: "They do not hear each other: look at the cables and the switch between them."
+          summary: "{{ $labels.name }} runs on {{ $value }} nodes at once ({{ $labels.pair }})"
+          description: "Split brain: look at the cables and the switch between them, then compare the data."
       - alert: SystoleNoFigures
-        expr: absent(systole_group_held)
+        expr: |
+          (group by (pair) (last_over_time(systole_node_info[1d])) unless group by (pair) (systole_node_info))
+          or on () absent(systole_group_held)
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No node tells who serves"
-          description: "Both machines, or systole web on both, are down."
+          summary: "No node tells who serves{{ with $labels.pair }} ({{ . }}){{ end }}"
+          description: "Both nodes are down, or systole web on both."
+      - alert: SystoleNotScraped
+        expr: up == 0 and on (job, instance) last_over_time(systole_node_info[1d])
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} gives no metrics"
+          description: "A split brain would raise no alert. There: systemctl status systoled systole-web"
       - alert: SystoleNodeSilent
         expr: systole_node_heard == 0
         for: 1m
@@ -36,13 +52,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.link }} between {{ $labels.instance }} and {{ $labels.node }} is silent"
-          description: "With one cable less, one more fault can make two owners."
+          description: "With one link less, one more fault can make two owners."
       - alert: SystoleFilesDiffer
         expr: systole_configuration_differs == 1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} runs by other files than {{ $labels.instance }}"
+          summary: "{{ $labels.node }} has another configuration than {{ $labels.instance }}"
           description: "systole diff shows the lines."
       - alert: SystoleAmiss
         expr: systole_status == 1

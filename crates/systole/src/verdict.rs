@@ -5,6 +5,7 @@ pub mod found;
 mod group;
 pub mod maintenance;
 mod node;
+pub mod stands;
 
 use crate::exit;
 use crate::protocol::NOT_WATCHED;

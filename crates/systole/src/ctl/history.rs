@@ -37,7 +37,7 @@ pub struct HistoryArgs {
     json: bool,
 }
 
-type Stories = BTreeMap<NodeName, StoryOf>;
+pub type Stories = BTreeMap<NodeName, StoryOf>;
 
 /// `systole history`
 pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
@@ -52,7 +52,7 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
 }
 
 /// The newest lines in one order. Without a number they do not begin in the middle of an incident.
-fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
+pub fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
     let mut lines = order::of(stories);
     let mut first = lines.len().saturating_sub(last.map_or(USUAL, |last| last as usize));
     while last.is_none() && first > 0 && lines[first].ours_ms.abs_diff(lines[first - 1].ours_ms) < INCIDENT_MS {
@@ -83,17 +83,20 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
     if clocks_differ && lines.iter().any(|line| !line.sure) {
         text.push_str("~: placed by the clocks, as if they had always differed as they do now\n");
     }
-    for (node, story) in stories {
-        let _ = match story {
-            StoryOf::Unknown { why } => writeln!(text, "missing is the part of {node}: {}", clean(why, 1000)),
-            StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
-                let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
-                writeln!(text, "the clock of {node} is {by} s {way} ours")
-            }
-            StoryOf::Told { .. } => Ok(()),
-        };
-    }
+    text.extend(remarks(stories).map(|remark| remark + "\n"));
     text
+}
+
+/// Whose part is missing, and whose clock differs.
+pub fn remarks(stories: &Stories) -> impl Iterator<Item = String> {
+    stories.iter().filter_map(|(node, story)| match story {
+        StoryOf::Unknown { why } => Some(format!("missing is the part of {node}: {}", clean(why, 1000))),
+        StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
+            let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
+            Some(format!("the clock of {node} is {by} s {way} ours"))
+        }
+        StoryOf::Told { .. } => None,
+    })
 }
 
 /// For programs. Keys are only ever added.

@@ -3,11 +3,14 @@
 
 mod access;
 mod answer;
+mod cache;
 mod metrics;
+mod others;
 mod picture;
 mod server;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use crate::exit;
 use crate::hands::page;
@@ -30,6 +33,9 @@ pub struct WebArgs {
     /// A file with the word that a browser must know; needed for every address but loopback [default: webtoken beside ha.cf]
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
+    /// A name that your proxy passes on as Host; without a token only addresses and localhost are answered
+    #[arg(long, value_name = "NAME")]
+    host: Vec<String>,
 }
 
 /// `systole web`
@@ -54,11 +60,11 @@ fn serve(arguments: &WebArgs, paths: &Paths) -> Result<(), String> {
         None => (said, true),
     };
     let word = arguments.token_file.clone().or_else(|| usual_word(paths).filter(|_| page::is_open(&places)));
-    let access = Access::of(&places, word.as_deref())?;
+    let access = Access::of(&places, word.as_deref(), &arguments.host)?;
     server::run(&places, by_files, access, paths.clone())
 }
 
-/// That beside ha.cf, or what the daemon has made of it for those who may not read that.
+/// The token beside ha.cf, or the daemon's copy of it for a process that may not read that file.
 fn usual_word(paths: &Paths) -> Option<PathBuf> {
     [paths.config(), paths.run_dir.clone()]
         .map(|directory| directory.join(page::WORD))

@@ -93,7 +93,7 @@ impl Serving {
                 return Ok(None);
             }
             let _ = std::fs::remove_file(self.run_dir.join(WORD));
-            // Whoever enabled the unit has the page at the usual place again.
+            // An enabled unit goes back to the usual place.
             let enabled = self.unit.is_enabled().await;
             self.act(Action::Stop).await?;
             if enabled {

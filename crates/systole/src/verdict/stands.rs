@@ -1,7 +1,6 @@
 //! How a group stands, for people: whether somebody serves it, and why nobody does.
-//! Not here: what is told of it (ledger, title).
+//! Not here: what is told of it (notices, the page).
 
-use crate::hands::news::Words;
 use std::collections::BTreeMap;
 use systole_core::status::{GroupStatus, Named, NodeStatus};
 use systole_core::{ClaimState, Elsewhere, Fitness, NodeName, NodeState, Status};
@@ -19,11 +18,7 @@ pub enum Stands {
 
 /// As this node sees it.
 pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
-    let serves = |node: &&NodeName| {
-        let blocked = group.blocked_on.contains(node) || *node == me && group.here == ClaimState::Blocked;
-        !blocked && !group.starting.contains(node)
-    };
-    if group.owners.iter().any(|node| serves(&node)) {
+    if group.serving(me).next().is_some() {
         return Stands::Served;
     }
     match (&group.elsewhere, group.here) {
@@ -78,15 +73,5 @@ fn of_node(
         Some(Fitness::NoCarrier) => Some(format!("the network of {name} has no carrier")),
         Some(Fitness::Unable) => Some(format!("{name} cannot take it now")),
         Some(Fitness::Fit) | None => None,
-    }
-}
-
-/// Groups as people call them: nothing for none, and no more than a line can hold.
-pub fn several(keys: &[&str], words: &Words) -> Option<String> {
-    let names: Vec<&str> = keys.iter().map(|key| words.group(key)).collect();
-    match &names[..] {
-        [] => None,
-        [first, second, rest @ ..] if rest.len() > 1 => Some(format!("{first}, {second} and {} more", rest.len())),
-        few => Some(few.join(", ")),
     }
 }

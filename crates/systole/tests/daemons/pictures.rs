@@ -1,143 +1,125 @@
-//! The pictures of the page for the manual: a real pair in each state, a real browser, a phone and a desk, by day and by night.
-//! packaging/pictures.sh says where they go. Not here: whether the page is right (web).
-use crate::pair::{HARESOURCES, Member, Pair, pair_over, write};
-use crate::web::{Browser, serve};
-use std::path::PathBuf;
+//! A bad night as the administrator sees it on a phone. Each step leaves pictures, the accessibility tree and the notices, and
+//! prints how long he waited. packaging/pictures.sh takes the pictures of the manual from it. Not here: the page's tests (web).
 
-/// Names the directory.
-const WHERE: &str = "SYSTOLE_PICTURES";
-const PAGE: &str = "http://127.0.0.1:6940/";
+use crate::browser::{Browser, WORD, serve};
+use crate::pair::{HARESOURCES, Pair, pair_over};
+use std::time::Instant;
 
-/// One picture for each width and scheme, as soon as the page says that.
-fn take(pair: &Pair, browser: &Browser<'_>, state: &str, says: &[&str]) {
-    pair.wait(&format!("a page that says {says:?}"), |_| {
-        let text = browser.text();
-        Ok(says.iter().all(|part| text.contains(part)))
-    });
-    let directory = PathBuf::from(std::env::var(WHERE).unwrap_or_else(|_| panic!("{WHERE} names no directory")));
-    for (width, scheme) in [(360, "light"), (360, "dark"), (1280, "light"), (1280, "dark")] {
+const SERVICE: &str = "192.168.1.236";
+const BETA: &str = "192.168.1.2";
+const NOTICE: &str = "#!/bin/sh\necho \"$(date +%T) $HA_TEXT\" >>/var/notices\n";
+
+fn new(lines: &str, more_groups: &str) -> (Pair, Browser) {
+    let groups = format!("{more_groups}{HARESOURCES}#@ name=shop\n");
+    let mut pair = pair_over(&format!("{lines}bcast eth0\nserial /dev/ttyS0\n"), "off", &groups);
+    pair.edit(|text| text.replace("initdead 4", "initdead 30"));
+    pair.write("rc.d/notice", NOTICE, 0o755);
+    let browser = Browser::open(&pair);
+    pair.up();
+    (pair, browser)
+}
+
+fn visit(browser: &Browser, address: &str) {
+    browser.go(&format!("http://{address}:6940/?token={WORD}"));
+}
+
+fn notices(pair: &Pair) -> String {
+    pair.both()
+        .map(|member| std::fs::read_to_string(member.node.disk("/var/notices")).unwrap_or_default())
+        .join("---\n")
+}
+
+/// Waits until the first screen `says` that, and until the notices hold `told`.
+fn step(pair: &Pair, browser: &Browser, name: &str, says: &[&str], told: &str) {
+    let begun = Instant::now();
+    browser.shows(pair, says);
+    println!("{name}: on the page after {:.1?}", begun.elapsed());
+    pair.wait(told, |pair| Ok(notices(pair).contains(told)));
+    println!("{name}: told {told:?} after {:.1?}", begun.elapsed());
+    let directory = std::env::var("SYSTOLE_PICTURES").expect("SYSTOLE_PICTURES names no directory");
+    let keep = |end: &str, bytes: &[u8]| std::fs::write(format!("{directory}/{name}{end}"), bytes).unwrap();
+    for (width, scheme) in [(1280, "light"), (360, "dark"), (360, "light")] {
         browser.look_like(width, scheme);
-        let picture = browser.picture(width);
-        std::fs::write(directory.join(format!("{state}-{width}-{scheme}.png")), picture).unwrap();
+        keep(&format!("-{width}-{scheme}.png"), &browser.picture());
     }
+    keep(".txt", [browser.tree(), notices(pair)].join("\n").as_bytes());
 }
 
-fn new(lines: &str) -> Pair {
-    let pair =
-        pair_over(&format!("{lines}bcast eth0\nserial /dev/ttyS0\n"), "off", &format!("{HARESOURCES}#@ name=shop\n"));
-    for member in [&pair.alpha, &pair.beta] {
-        // What a visitor would want to read stands in no script of a test.
-        write(&member.node, "rc.d/notice", "#!/bin/sh\n", 0o755);
+fn break_apache(pair: &Pair) {
+    for member in [&pair.beta, &pair.alpha] {
+        member.spoil(true);
     }
-    pair
-}
-
-fn browse<'a>(pair: &Pair, member: &'a Member) -> Browser<'a> {
-    Browser::open(pair, member, PAGE)
+    for member in pair.both() {
+        member.node.sh("kill $(pidof apache2)").unwrap();
+    }
 }
 
 #[test]
 #[ignore = "packaging/pictures.sh says where they go"]
-fn well_taken_over_and_served_by_nobody() {
-    let mut pair = new("");
-    pair.up();
-    let _web = serve(&pair.beta, &[]);
-    let browser = browse(&pair, &pair.beta);
-    take(&pair, &browser, "well", &["Everything is fine", "on alpha"]);
-    let said = pair.alpha.systole(&["maintenance", "on", "--for", "2h", "--why", "a new switch"]);
-    assert_eq!(said.code(), Some(0), "{said:?}");
-    take(&pair, &browser, "maintenance", &["Maintenance until", "a new switch"]);
-    assert_eq!(pair.alpha.systole(&["maintenance", "off"]).code(), Some(0));
-    let cut = pair.alpha.node.sh("kill -9 -1").map(|_| std::time::Instant::now()).unwrap();
-    pair.page("beta", cut);
-    take(&pair, &browser, "taken-over", &["on beta", "Taken from alpha", "dead"]);
-    pair.beta.node.sh("mv /etc/apache2/apache2.conf /etc/apache2/away; kill $(pidof apache2)").unwrap();
-    take(&pair, &browser, "nobody", &["on no machine"]);
+fn a_power_cut_and_then_a_shop_that_fails_everywhere() {
+    let (mut pair, browser) = new("", "");
+    let _pages = pair.both().map(|member| serve(&pair, member));
+    visit(&browser, SERVICE);
+    step(&pair, &browser, "well", &["Everything is fine", "shop runs on alpha"], "");
+    pair.alpha.power_cut();
+    step(&pair, &browser, "taken-over", &["shop runs on beta", "alpha is dead"], "shop: taken over by beta");
+    pair.alpha.node.power_on().unwrap();
+    pair.alpha.start();
+    step(&pair, &browser, "back", &["Everything is fine"], "alpha is back");
+    break_apache(&pair);
+    step(&pair, &browser, "no-address", &["No answer", "Page of beta"], "shop is down");
+    visit(&browser, BETA);
+    step(&pair, &browser, "nobody", &["shop is down", "Syntax error"], "");
+    pair.both().into_iter().for_each(|member| member.spoil(false));
+    step(&pair, &browser, "mended", &["shop runs on"], "shop runs again");
 }
 
 #[test]
 #[ignore = "packaging/pictures.sh says where they go"]
-fn two_machines_that_do_not_hear_each_other() {
-    let mut pair = new("#@ probe off\n");
-    pair.up();
-    let _web = serve(&pair.beta, &[]);
-    let browser = browse(&pair, &pair.beta);
+fn both_lose_power_and_one_comes_back() {
+    let (mut pair, browser) = new("", "");
+    let _page = serve(&pair, &pair.beta);
+    visit(&browser, BETA);
+    pair.alpha.sh("systole maintenance on --for 2h --why 'a new switch'");
+    step(&pair, &browser, "maintenance", &["Maintenance", "a new switch"], "");
+    pair.alpha.sh("systole maintenance off");
+    pair.beta.power_cut();
+    pair.alpha.power_cut();
+    step(&pair, &browser, "both-off", &["No answer from beta"], "");
+    pair.beta.node.power_on().unwrap();
+    let _page = serve(&pair, &pair.beta);
+    // A machine of the lab comes back with a new network card, which the phone has to learn.
+    pair.beta.node.sh("curl -sm 1 http://192.168.1.50/").unwrap();
+    step(&pair, &browser, "no-daemon", &["daemon does not answer"], "");
+    pair.beta.start();
+    step(&pair, &browser, "waiting", &["shop is down", "unless alpha"], "");
+    let _command = pair.beta.node.spawn("takeover", &["systole", "takeover", "--now"]).unwrap();
+    step(&pair, &browser, "alone", &["shop runs on beta"], "shop runs on beta");
+}
+
+#[test]
+#[ignore = "packaging/pictures.sh says where they go"]
+fn a_split_brain() {
+    let (pair, browser) = new("#@ probe off\n", "");
+    let _page = serve(&pair, &pair.beta);
+    visit(&browser, BETA);
     crate::wire::filter(&pair);
-    take(&pair, &browser, "two", &["also answers"]);
+    step(&pair, &browser, "two", &["shop is on two machines"], "two machines answer");
+    pair.cable.restore();
+    pair.both().into_iter().for_each(|member| drop(member.sh("nft flush ruleset")));
+    step(&pair, &browser, "joined", &["eth0 up", "runs nothing"], "compare the data");
 }
-
-/// What is done to the pair, and what undoes it.
-type Deed = fn(&Pair);
-
-/// A failure of each kind while somebody looks at beta's page: its name, what happens, words of the page, and how it is mended.
-const NIGHT: [(&str, Deed, &[&str], Deed); 7] = [
-    ("serial-cable", |pair| pair.cable.cut(), &["something is amiss", "ttyS0 silent"], |pair| pair.cable.restore()),
-    ("service-restarted", |pair| drop(pair.alpha.node.sh("kill -9 $(pidof apache2)").unwrap()), &["on alpha"], |_| {}),
-    (
-        "port-of-the-owner",
-        |pair| drop(pair.lab.on_switch(&["ip", "link", "set", "port1", "down"]).unwrap()),
-        &["on beta", "eth0 silent"],
-        |pair| {
-            pair.lab.on_switch(&["ip", "link", "set", "port1", "up"]).unwrap();
-            assert_eq!(pair.alpha.systole(&["takeover"]).code(), Some(0));
-        },
-    ),
-    (
-        "silent-switch",
-        |pair| assert!(pair.alpha.node.silence(true).is_ok()),
-        &["on beta", "eth0 silent"],
-        |pair| {
-            pair.alpha.node.silence(false).unwrap();
-            pair.wait("a way home", |pair| Ok(pair.alpha.systole(&["takeover"]).code() == Some(0)));
-        },
-    ),
-    (
-        "service-that-cannot-start",
-        |pair| {
-            drop(pair.alpha.node.sh("mv /etc/apache2/apache2.conf /etc/apache2/away; kill $(pidof apache2)").unwrap())
-        },
-        &["on beta", "systole cleanup shop"],
-        |pair| {
-            pair.alpha.node.sh("mv /etc/apache2/away /etc/apache2/apache2.conf").unwrap();
-            assert_eq!(pair.alpha.systole(&["cleanup"]).code(), Some(0));
-            pair.wait("a way home", |pair| Ok(pair.alpha.systole(&["takeover"]).code() == Some(0)));
-        },
-    ),
-    (
-        "daemon-stopped",
-        |pair| drop(pair.alpha.node.sh("kill $(pidof -s systoled)").unwrap()),
-        &["on beta", "alpha"],
-        |pair| {
-            pair.alpha.node.sh("setsid systoled --log human >/dev/null 2>&1 </dev/null &").unwrap();
-            pair.wait("a way home", |pair| Ok(pair.alpha.systole(&["takeover"]).code() == Some(0)));
-        },
-    ),
-    (
-        "another-key",
-        |pair| {
-            write(&pair.alpha.node, "authkeys", "auth 1\n1 sha1 a-secret-that-nobody-copied\n", 0o600);
-            assert_eq!(pair.alpha.systole(&["reload"]).code(), Some(0));
-        },
-        &["somewhere else", "another key"],
-        |pair| {
-            write(&pair.alpha.node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
-            assert_eq!(pair.alpha.systole(&["reload"]).code(), Some(0));
-        },
-    ),
-];
 
 #[test]
 #[ignore = "packaging/pictures.sh says where they go"]
-fn a_night_with_a_failure_of_each_kind() {
-    let mut pair = new("");
-    pair.up();
-    let _web = serve(&pair.beta, &[]);
-    let browser = browse(&pair, &pair.beta);
-    for (state, happens, says, mends) in NIGHT {
-        pair.wait("a pair that is well", |pair| Ok(pair.beta.systole(&["status"]).code() == Some(0)));
-        happens(&pair);
-        take(&pair, &browser, state, says);
-        println!("{state}\n{}\n", browser.text());
-        mends(&pair);
-    }
+fn the_last_of_fifty_groups_fails() {
+    let more: String =
+        (101..150).map(|at| format!("alpha IPaddr2::192.168.1.{at}/24/eth0\n#@ name=site{at}\n")).collect();
+    let (mut pair, browser) = new("", &more);
+    let _page = serve(&pair, &pair.beta);
+    visit(&browser, BETA);
+    step(&pair, &browser, "fifty", &["50 groups run on alpha"], "");
+    pair.beta.spoil(true);
+    pair.alpha.power_cut();
+    step(&pair, &browser, "fifty-one-down", &["shop is down", "cannot start it"], "and 47 more: taken over");
 }

@@ -1,117 +1,78 @@
-//! `systole web` beside a real pair: a real browser looks at the survivor's page, a real Prometheus reads both nodes.
+//! `systole web` beside a real pair, with a real browser, real proxies and a real Prometheus.
 //! Not here: single answers (ctl/web/tests.rs).
 
-use crate::pair::{HARESOURCES, Member, Pair, pair, pair_over, write};
-use serde_json::{Value, json};
+use crate::browser::{Browser, WORD, serve};
+use crate::pair::{HARESOURCES, Pair, pair, pair_over, write};
+use serde_json::Value;
 use std::path::Path;
-use std::time::Instant;
-use systole_lab::Process;
 
-const WORD: &str = "a-word-that-nobody-guesses";
+#[test]
+fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_answer() {
+    let mut pair = pair("off", &format!("{HARESOURCES}#@ name=shop\n"));
+    pair.up();
+    let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
+    let browser = Browser::open(&pair);
+    browser.go("http://192.168.1.236:6940/");
+    browser.run(&format!("token.value = '{WORD} '; document.forms[0].submit()"));
+    browser.shows(&pair, &["Everything is fine", "shop runs on alpha", "Seen from alpha", "Page of beta"]);
+    pair.wait("the history of the other node", |_| {
+        Ok(browser.run("return last.history").to_string().contains(r#""node":"beta""#))
+    });
+    assert_eq!(browser.run("return document.documentElement.scrollWidth"), 360);
 
-/// A browser on that machine, driven by Debian's chromedriver.
-pub struct Browser<'a> {
-    member: &'a Member,
-    session: String,
-    _driver: Process,
-}
+    // The clock goes on, and a screen reader has nothing to say about it.
+    let watch = "window.spoken = 0; new MutationObserver(() => spoken++)\
+                 .observe(document.querySelector('[role=status]'), { subtree: true, childList: true, characterData: true })";
+    let before = browser.run(&format!("{watch}; return last.time"));
+    pair.wait("a later view", |_| Ok(browser.run("return last.time") != before));
+    assert_eq!(browser.run("return spoken"), 0);
 
-impl<'a> Browser<'a> {
-    pub fn open(pair: &Pair, member: &'a Member, page: &str) -> Browser<'a> {
-        let driver = member.node.spawn("chromedriver", &["chromedriver", "--port=9515"]).unwrap();
-        let mut browser = Browser { member, session: String::new(), _driver: driver };
-        let flags = [
-            "--headless",
-            "--disable-gpu",
-            "--disable-quic",
-            "--no-first-run",
-            "--no-sandbox",
-            "--disable-dev-shm-usage",
-            "--disable-background-networking",
-            "--disable-component-update",
-            "--disable-sync",
-            "--user-data-dir=/tmp/browser",
-        ];
-        let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": flags } } } });
-        pair.wait("a browser", |_| {
-            let answer = browser.call("session", &wanted);
-            browser.session = answer["sessionId"].as_str().unwrap_or_default().to_owned();
-            Ok(!browser.session.is_empty())
-        });
-        browser.call("url", &json!({ "url": page }));
-        browser
-    }
-
-    fn call(&self, what: &str, body: &Value) -> Value {
-        let path = if self.session.is_empty() { what.to_owned() } else { format!("session/{}/{what}", self.session) };
-        let url = format!("http://127.0.0.1:9515/{path}");
-        let said = self.member.node.run(&["curl", "-sS", "-m", "30", "--json", &body.to_string(), &url]).unwrap();
-        serde_json::from_str::<Value>(&said.out).map(|answer| answer["value"].clone()).unwrap_or_default()
-    }
-
-    fn run(&self, script: &str) -> Value {
-        self.call("execute/sync", &json!({ "script": script, "args": [] }))
-    }
-
-    pub fn text(&self) -> String {
-        self.run("return document.body.innerText").as_str().unwrap_or_default().to_owned()
-    }
-
-    /// The window of a phone or of a desk, by day or by night.
-    pub fn look_like(&self, width: u32, scheme: &str) {
-        self.resize(width, 900);
-        let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
-        self.call("goog/cdp/execute", &json!({ "cmd": "Emulation.setEmulatedMedia", "params": media }));
-    }
-
-    fn resize(&self, width: u32, height: u64) {
-        let size = json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500 });
-        self.call("goog/cdp/execute", &json!({ "cmd": "Emulation.setDeviceMetricsOverride", "params": size }));
-    }
-
-    /// The whole page as PNG.
-    pub fn picture(&self, width: u32) -> Vec<u8> {
-        let height = self.run("return document.documentElement.offsetHeight").as_u64().unwrap();
-        self.resize(width, height);
-        let picture = self.member.node.sh(&format!(
-            "curl -sS -m 30 http://127.0.0.1:9515/session/{}/screenshot | sed 's/.*\"value\":\"//; s/\".*//' | base64 -d >/var/picture",
-            self.session
-        ));
-        assert_eq!(picture.unwrap().code(), Some(0));
-        std::fs::read(self.member.node.disk("/var").join("picture")).unwrap()
-    }
-}
-
-pub fn serve(member: &Member, words: &[&str]) -> Process {
-    member.node.spawn("web", &[&["systole", "web"], words].concat()).unwrap()
+    pair.alpha.power_cut();
+    browser.shows(&pair, &["shop runs on beta", "Seen from beta", "alpha is dead, or out of reach"]);
+    assert_eq!(browser.run("return [document.title, spoken > 0].join()"), "! shop runs on beta,true");
+    pair.beta.power_cut();
+    browser.shows(&pair, &["No answer from beta", "Page of alpha"]);
+    assert_eq!(browser.run("return document.title"), "? No answer from beta");
+    assert_eq!(browser.run("return [...source.children].join()"), "http://192.168.1.1:6940/,http://192.168.1.2:6940/");
 }
 
 #[test]
-fn a_takeover_is_on_the_page_of_the_survivor() {
-    let mut pair = pair("off", HARESOURCES);
-    pair.up();
-    let _web = serve(&pair.beta, &[]);
-    let browser = Browser::open(&pair, &pair.beta, "http://127.0.0.1:6940/");
-    pair.wait("a page that says that all is well", |_| {
-        let text = browser.text();
-        Ok(text.contains("Everything is fine") && text.contains("on alpha"))
-    });
-    for (width, scheme) in [(360, "light"), (360, "dark"), (1280, "light"), (1280, "dark")] {
-        browser.look_like(width, scheme);
-        let fits = browser.run("return document.documentElement.scrollWidth <= window.innerWidth");
-        assert_eq!(fits, true, "the page is wider than {width} pixels");
+fn view_and_events_pass_each_proxy_with_the_lines_of_the_manual() {
+    let lines = |proxy: &str| {
+        let blocks = include_str!("../../../../docs/monitoring.md").split("```").flat_map(|block| block.split("\n\n"));
+        let mut mine = blocks.filter(|block| block.contains("127.0.0.1:6940") && block.contains(&format!("# {proxy}")));
+        mine.next().unwrap().trim_start_matches("conf").to_owned()
+    };
+    let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .map(|kind| format!("{kind}_temp_path /tmp/{kind};"))
+        .concat();
+    let nginx =
+        format!("daemon off; pid /tmp/nginx; events {{}} http {{ access_log off; {temporary} server {{ listen 8001;");
+    let proxies = [
+        (8001, "nginx -e stderr -c", format!("{nginx}\n{}\n}} }}", lines("nginx"))),
+        (8002, "env HOME=/tmp caddy run --adapter caddyfile --config", format!(":8002 {{\n{}\n}}\n", lines("Caddy"))),
+        (
+            8003,
+            "haproxy -db -f",
+            format!("defaults\n mode http\nfrontend in\n bind :8003\n default_backend systole\n{}\n", lines("HAProxy")),
+        ),
+    ];
+    // Without a daemon the events are short, and fill no buffer.
+    let pair = pair("off", HARESOURCES);
+    let node = &pair.alpha.node;
+    let _page = node.spawn("web", &["systole", "web"]).unwrap();
+    for (port, command, file) in proxies {
+        write(node, "proxy", &file, 0o644);
+        let proxy = node.spawn("proxy", &["sh", "-c", &format!("exec {command} /etc/ha.d/proxy")]).unwrap();
+        for (path, part) in [("view.json", "headline"), ("events", "data: {")] {
+            pair.wait(&format!("{path} through {command}, see {}", proxy.log().display()), |_| {
+                Ok(node
+                    .sh(&format!("curl -sN -m 1 -H 'Host: ha.example.org' http://127.0.0.1:{port}/{path}"))?
+                    .out
+                    .contains(part))
+            });
+        }
     }
-    // One address begins as another one does.
-    let sentence = "picture.names = {'10.9.0.2': 'shop'}; return sentence('10.9.0.20 is blocked: systole cleanup 10.9.0.2').innerText";
-    assert_eq!(browser.run(sentence), "10.9.0.20 is blocked: systole cleanup shop");
-    let from = Instant::now();
-    // Everything on alpha at once, as the kernel does it when memory is gone.
-    pair.alpha.node.sh("kill -9 -1").unwrap();
-    pair.page("beta", from);
-    pair.wait("the takeover on the page", |_| {
-        let text = browser.text();
-        Ok(text.contains("on beta") && text.contains("Taken from alpha"))
-    });
 }
 
 #[test]
@@ -129,12 +90,7 @@ fn prometheus_reads_both_nodes_and_calls_when_nobody_serves() {
 fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
     let mut pair = pair("off", HARESOURCES);
     pair.up();
-    let mut servers = Vec::new();
-    for (member, number) in [(&pair.alpha, 1), (&pair.beta, 2)] {
-        write(&member.node, "webtoken", WORD, 0o600);
-        let listen = format!("192.168.1.{number}:6940");
-        servers.push(serve(member, &["--listen", &listen, "--token-file", "/etc/ha.d/webtoken"]));
-    }
+    let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
     let backend = |name: &str, check: &str| {
         format!(
             "backend {name}\n option httpchk\n http-check send {check}\n default-server check inter 200ms fall 1 rise 1 port 6940\n \
@@ -172,19 +128,14 @@ fn prometheus_calls_when_two_serve() {
 /// A real Prometheus with the rules of the package sees that harm.
 fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
     pair.up();
-    let mut servers = Vec::new();
-    for (member, number) in [(&pair.alpha, 1), (&pair.beta, 2)] {
-        write(&member.node, "webtoken", WORD, 0o600);
-        let listen = format!("192.168.1.{number}:6940");
-        servers.push(serve(member, &["--listen", &listen, "--token-file", "/etc/ha.d/webtoken"]));
-    }
+    let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/monitoring/systole.rules.yml");
     // Nobody waits for a minute in a test: the conditions are those of the package, without their patience.
     let rules: String = std::fs::read_to_string(rules)
         .unwrap()
         .lines()
         .filter(|l| !l.contains(" for: "))
-        .map(|l| format!("{l}\n"))
+        .map(|l| format!("{l}\n").replace("> 15", "> 2"))
         .collect();
     let node = &pair.beta.node;
     write(

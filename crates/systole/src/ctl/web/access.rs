@@ -15,8 +15,8 @@ const NAME: &str = "systole";
 /// What a request must show.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
-    /// Reached from this machine alone.
-    Local,
+    /// Reached from this machine alone: by an address, as localhost, or by one of these names.
+    Local(Vec<String>),
     Token(String),
 }
 
@@ -26,15 +26,19 @@ pub enum Verdict {
     Welcome,
     /// A browser brought the word in the address of the page: it gets a cookie and the address without it.
     Remember(String),
+    /// A browser without the token gets a form for it.
+    Ask,
     Refused(&'static str),
 }
 
 impl Access {
     /// # Errors
     /// A sentence that says what to do.
-    pub fn of(places: &[SocketAddr], file: Option<&Path>) -> Result<Access, String> {
+    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> Result<Access, String> {
         let Some(file) = file else {
-            let Some(listen) = places.iter().find(|place| !place.ip().is_loopback()) else { return Ok(Access::Local) };
+            let Some(listen) = places.iter().find(|place| !place.ip().is_loopback()) else {
+                return Ok(Access::Local(names.to_vec()));
+            };
             return Err(format!(
                 "{listen} can be reached from other machines: write a word that browsers must know into webtoken beside ha.cf, \
                  or give another file with --token-file (make one: openssl rand -hex 16), or listen on 127.0.0.1 and put your \
@@ -56,16 +60,20 @@ impl Access {
 
     /// May this request be answered?
     pub fn judge(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
-        let Access::Token(word) = self else {
-            // A name that an attacker's own DNS leads to this machine would let his page read ours.
-            return if is_this_machine(headers) {
-                Verdict::Welcome
-            } else {
-                Verdict::Refused(
-                    "ask by the address or by localhost; a proxy before this must not pass its own Host on",
-                )
-            };
+        let word = match self {
+            Access::Token(word) => word,
+            Access::Local(names) if is_this_machine(headers, names) => return Verdict::Welcome,
+            // With DNS rebinding, a foreign page could read ours under a name of its own.
+            Access::Local(_) => {
+                return Verdict::Refused(
+                    "this name is not known here: have your proxy send Host: localhost, or allow it: systole web --host NAME",
+                );
+            }
         };
+        // The form that asks for the token needs it.
+        if uri.path() == "/page.css" {
+            return Verdict::Welcome;
+        }
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let bearer = text(AUTHORIZATION).strip_prefix("Bearer ").unwrap_or_default();
         let mut cookies = text(COOKIE).split(';').filter_map(|pair| pair.trim().split_once('='));
@@ -74,12 +82,16 @@ impl Access {
             return Verdict::Welcome;
         }
         let mut asked = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-        match asked.find_map(|(name, value)| (name == "token").then_some(value)) {
+        // A form escapes the tilde, and turns a blank that was pasted with the word into a plus.
+        let typed = |value: &str| value.trim_matches('+').replace("%7E", "~");
+        match asked.find_map(|(name, value)| (name == "token").then_some(value)).map(typed).as_deref() {
             // Programs ask with the word each time, and some take a redirect for a good answer.
             Some(value) if same(value, word) && uri.path() != "/" => Verdict::Welcome,
             Some(value) if same(value, word) => {
-                Verdict::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Strict; Max-Age=31536000"))
+                // Strict would hold the cookie back when a link in a chat is tapped. Nothing can be changed here.
+                Verdict::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
             }
+            _ if uri.path() == "/" => Verdict::Ask,
             _ => Verdict::Refused(
                 "open this page once with ?token=WORD behind its address, or send Authorization: Bearer WORD",
             ),
@@ -87,14 +99,15 @@ impl Access {
     }
 }
 
-fn is_this_machine(headers: &HeaderMap) -> bool {
+fn is_this_machine(headers: &HeaderMap, names: &[String]) -> bool {
     let Some(host) = headers.get(HOST).and_then(|host| host.to_str().ok()) else { return true };
     let name = match host.rsplit_once(':') {
         Some((name, port)) if !name.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
     let bare = name.trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok()
+    let named = |known: &str| known.eq_ignore_ascii_case(name) || known.eq_ignore_ascii_case(host);
+    named("localhost") || names.iter().any(|known| named(known)) || bare.parse::<IpAddr>().is_ok()
 }
 
 /// In a time that does not tell how much of it was right.

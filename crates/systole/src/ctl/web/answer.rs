@@ -1,4 +1,4 @@
-//! One request and its answer: the page and its two files, `/status.json`, `/events`, `/metrics`, `/owner`.
+//! One request and its answer: the page with its files and its view, `/status.json`, `/events`, `/metrics`, `/owner`.
 //! Not here: who may ask (access), the daemon (picture).
 
 use super::access::Verdict;
@@ -23,7 +23,7 @@ const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 /// The page loads its own two files, asks its own server, and nothing else.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+                      base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 pub type Reply = Response<Content>;
 
@@ -65,12 +65,13 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
         Verdict::Welcome => {}
         Verdict::Remember(cookie) => {
             let mut reply = text(StatusCode::SEE_OTHER, TEXT, "");
-            reply.headers_mut().insert(header::LOCATION, header::HeaderValue::from_static("/"));
+            reply.headers_mut().insert(header::LOCATION, header::HeaderValue::from_static("./"));
             if let Ok(cookie) = cookie.parse() {
                 reply.headers_mut().insert(header::SET_COOKIE, cookie);
             }
             return reply;
         }
+        Verdict::Ask => return text(StatusCode::FORBIDDEN, HTML, include_str!("page/token.html")),
         Verdict::Refused(why) => return text(StatusCode::FORBIDDEN, TEXT, format!("{why}\n")),
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -84,6 +85,7 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
         "/" => text(StatusCode::OK, HTML, include_str!("page/page.html")),
         "/page.css" => text(StatusCode::OK, "text/css", include_str!("page/page.css")),
         "/page.js" => text(StatusCode::OK, "text/javascript", include_str!("page/page.js")),
+        "/view.json" => text(StatusCode::OK, JSON, server.view().await),
         "/events" => events(server),
         "/status.json" => asked(server, JSON, |seen| (StatusCode::OK, picture::object(seen).to_string() + "\n")).await,
         "/metrics" => asked(server, metrics::TYPE, |seen| (StatusCode::OK, metrics::text(seen))).await,
@@ -159,7 +161,7 @@ fn events(server: &Server) -> Reply {
                 },
                 Err(_) => ":\n\n".to_owned(),
             };
-            // A page that is closed, or takes nothing for long, is not waited for.
+            // A client that has gone, or takes nothing for long, is not waited for.
             let sent = tokio::time::timeout(SIGN_OF_LIFE, sender.send(event.into()));
             if !matches!(sent.await, Ok(Ok(()))) {
                 return;
@@ -182,6 +184,8 @@ fn reply(status: StatusCode, kind: &'static str, content: Content) -> Reply {
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
+        // nginx would hold events back until its buffer is full.
+        (header::HeaderName::from_static("x-accel-buffering"), "no"),
     ] {
         reply.headers_mut().insert(name, header::HeaderValue::from_static(value));
     }

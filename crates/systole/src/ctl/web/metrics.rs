@@ -3,10 +3,12 @@
 
 use crate::ctl::status::Seen;
 use crate::protocol::{Rival, Tally};
+use crate::verdict::stands::{Stands, stands};
 use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
-use systole_core::{ClaimState, NodeState};
+use systole_core::status::GroupStatus;
+use systole_core::{ClaimState, NodeState, Status};
 
 /// What Prometheus wants to hear.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -21,6 +23,7 @@ pub fn text(seen: &Seen) -> String {
         [(vec![], worst(&seen.troubles()))],
     );
     groups(&mut page, seen);
+    durations(&mut page, &seen.status);
     tallies(&mut page, seen);
     peers(&mut page, seen);
     let level = seen.level.iter().map(|level| (vec![], level.number));
@@ -57,7 +60,7 @@ fn groups(page: &mut Page, seen: &Seen) {
     let groups = || seen.status.groups.iter().map(|group| (vec![("group", group.key.as_str())], group));
     page.gauge(
         "systole_group_held",
-        "1 where this node runs the group; the sum over all nodes is 1 while all is well",
+        "1 where this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
@@ -72,6 +75,35 @@ fn groups(page: &mut Page, seen: &Seen) {
     );
 }
 
+/// What the alert rules rest on. Unlike states, durations can be compared between samples of different moments.
+fn durations(page: &mut Page, status: &Status) {
+    let nodes = status.nodes.iter().filter(|node| node.state != NodeState::Ping);
+    let mut names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    names.sort_unstable();
+    let pair = names.join(" ");
+    let me = vec![("pair", pair.as_str()), ("node", status.node.as_str())];
+    page.gauge("systole_node_info", "The names of this node and of its pair, always 1", [(me, 1)]);
+    let each = |ms: &dyn Fn(&GroupStatus) -> u64| -> Vec<_> {
+        let groups = status.groups.iter();
+        groups
+            .map(|one| (vec![("pair", &*pair), ("group", &one.key), ("name", one.label())], seconds(ms(one))))
+            .collect()
+    };
+    let down = |group: &GroupStatus| match &group.period {
+        Some(period) if period.on.is_none() => period.for_ms,
+        // An older daemon knows only the age of its own standing.
+        None if stands(group, &status.node) == Stands::Down => group.since_ms,
+        _ => 0,
+    };
+    page.gauge(
+        "systole_group_down_seconds",
+        "How long no node has served the group, as far as this one knows",
+        each(&down),
+    );
+    let held = |group: &GroupStatus| if group.here == ClaimState::Running { group.since_ms } else { 0 };
+    page.gauge("systole_group_held_seconds", "How long this node has run the group without a break", each(&held));
+}
+
 fn peers(page: &mut Page, seen: &Seen) {
     let nodes = seen.status.nodes.iter().filter(|node| !node.me && node.state != NodeState::Ping);
     let peers = || nodes.clone().map(|node| (vec![("node", node.name.as_str())], node));
@@ -83,7 +115,7 @@ fn peers(page: &mut Page, seen: &Seen) {
     let links = nodes.clone().flat_map(|node| node.links.iter().map(move |link| (node, link)));
     page.gauge(
         "systole_link_up",
-        "1 while that node is heard over that medium",
+        "1 while that node is heard over that link",
         links.map(|(node, link)| (vec![("node", node.name.as_str()), ("link", &link.link.0)], u8::from(link.up))),
     );
     page.gauge(

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use systole_core::GroupId;
 
-/// No picture is worth a longer wait: who asked is told that the daemon does not answer.
+/// After this the client is told that the daemon does not answer.
 const WITHIN: Duration = Duration::from_secs(1);
-/// As many as fit on a phone without much scrolling.
+/// Decisions in one picture.
 const EVENTS: usize = 10;
 
 /// Something that was decided about a group on this node.
@@ -62,4 +62,21 @@ fn events<'a>(decisions: &'a [OfGroup], key: impl Fn(GroupId) -> Option<&'a str>
     all.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
     all.truncate(EVENTS);
     all
+}
+
+/// A picture without what changes from moment to moment.
+pub fn lasting(picture: &Value) -> Value {
+    match picture {
+        Value::Object(fields) => {
+            let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
+            // Their sentences say how long something lasts.
+            let still = |(key, value): (&String, &Value)| match &**key {
+                "troubles" => (key.clone(), Value::from(value.to_string().replace(|c: char| c.is_ascii_digit(), ""))),
+                _ => (key.clone(), lasting(value)),
+            };
+            fields.iter().filter(|(key, _)| !moving(key)).map(still).collect()
+        }
+        Value::Array(all) => all.iter().map(lasting).collect(),
+        other => other.clone(),
+    }
 }

@@ -3,9 +3,11 @@
 
 use super::access::Access;
 use super::answer::{self, Reply};
+use super::cache::Cache;
 use super::picture;
 use crate::ctl::status::Seen;
 use crate::paths::Paths;
+use hyper::body::Bytes;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -27,11 +29,11 @@ const CONNECTIONS: usize = 1024;
 const QUESTIONS: usize = 4;
 /// A client that does not finish its request in this time is dropped.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often the daemon is asked while somebody looks at a page.
+/// How often the daemon is asked while a stream of events is open.
 const LOOK: Duration = Duration::from_millis(500);
-/// A page that hears nothing for longer than this turns grey.
+/// A stream gets a picture at least this often.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
-/// Between two pages that are told the same news.
+/// Between two streams that are told the same news.
 const APART: Duration = Duration::from_millis(1);
 
 /// What all connections share.
@@ -39,13 +41,15 @@ const APART: Duration = Duration::from_millis(1);
 pub struct Server {
     pub access: Access,
     paths: Paths,
+    places: Vec<SocketAddr>,
+    cache: Mutex<Cache>,
     questions: Semaphore,
-    /// The newest picture as it is sent to pages; nothing before the first.
+    /// The newest picture as it is sent to streams; nothing before the first.
     pictures: watch::Sender<Arc<str>>,
     pub turns: Arc<Turns>,
 }
 
-/// Pages are told one after the other: hundreds in the same moment would keep the kernel from the beats of this machine.
+/// Streams are told one after the other: hundreds in the same moment would keep the kernel from the beats of this machine.
 #[derive(Debug, Default)]
 pub struct Turns(Mutex<()>);
 
@@ -74,7 +78,7 @@ pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) 
         }
         let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
         tokio::select! {
-            () = serve_on(listeners, Server::new(access, paths)) => {}
+            () = serve_on(listeners, Server::new(access, paths, places)) => {}
             _ = terminate.recv() => {}
             _ = tokio::signal::ctrl_c() => {}
         }
@@ -133,9 +137,17 @@ async fn serve(stream: TcpStream, server: Arc<Server>) {
 }
 
 impl Server {
-    pub fn new(access: Access, paths: Paths) -> Server {
+    pub fn new(access: Access, paths: Paths, places: &[SocketAddr]) -> Server {
         let (questions, pictures) = (Semaphore::new(QUESTIONS), watch::Sender::new("".into()));
-        Server { access, paths, questions, pictures, turns: Arc::default() }
+        Server {
+            access,
+            paths,
+            places: places.to_vec(),
+            cache: Mutex::default(),
+            questions,
+            pictures,
+            turns: Arc::default(),
+        }
     }
 
     /// The picture of this moment.
@@ -153,6 +165,15 @@ impl Server {
         tokio::time::timeout(2 * LOOK, asked).await.unwrap_or_else(|_| Err("the daemon does not answer".into()))
     }
 
+    /// What the page draws.
+    pub async fn view(&self) -> Bytes {
+        let mut cache = self.cache.lock().await;
+        match cache.fresh() {
+            Some(view) => view,
+            None => cache.renew(self.ask().await, &self.paths, &self.places).await,
+        }
+    }
+
     /// Each new picture, the present one first.
     pub fn pictures(&self) -> watch::Receiver<Arc<str>> {
         let mut pictures = self.pictures.subscribe();
@@ -160,13 +181,12 @@ impl Server {
         pictures
     }
 
-    /// Asks for all pages together, and only while there is one. Times that merely go on are no news: the page counts them
-    /// itself.
+    /// Asks for all streams together, and only while there is one. Times that merely go on are no news.
     async fn watch(self: Arc<Self>) {
         let (mut known, mut said) = (Value::Null, tokio::time::Instant::now());
         loop {
             if self.pictures.receiver_count() == 0 {
-                // The next page shall not begin with an old picture.
+                // The next stream shall not begin with an old picture.
                 self.pictures.send_replace("".into());
                 known = Value::Null;
             } else {
@@ -176,7 +196,7 @@ impl Server {
                         serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why })
                     }
                 };
-                let lasting = lasting(&picture);
+                let lasting = picture::lasting(&picture);
                 if lasting != known || said.elapsed() >= SIGN_OF_LIFE {
                     (known, said) = (lasting, tokio::time::Instant::now());
                     self.pictures.send_replace(picture.to_string().into());
@@ -184,22 +204,5 @@ impl Server {
             }
             tokio::time::sleep(LOOK).await;
         }
-    }
-}
-
-/// A picture without what changes from moment to moment.
-fn lasting(picture: &Value) -> Value {
-    match picture {
-        Value::Object(fields) => {
-            let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
-            // Their sentences say how long something lasts.
-            let still = |(key, value): (&String, &Value)| match &**key {
-                "troubles" => (key.clone(), Value::from(value.to_string().replace(|c: char| c.is_ascii_digit(), ""))),
-                _ => (key.clone(), lasting(value)),
-            };
-            fields.iter().filter(|(key, _)| !moving(key)).map(still).collect()
-        }
-        Value::Array(all) => all.iter().map(lasting).collect(),
-        other => other.clone(),
     }
 }

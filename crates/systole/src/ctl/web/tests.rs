@@ -1,6 +1,9 @@
 //! Requests over real connections to a server beside a daemon that a thread plays.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod alerts;
+mod views;
+
 use super::access::Access;
 use super::server::{Server, serve_on};
 use crate::paths::Paths;
@@ -15,6 +18,7 @@ use systole_core::status::MaintenanceStatus;
 use systole_core::{Answer, ClaimState, NodeName, Status};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
+const LOCAL: Access = Access::Local(Vec::new());
 const WORD: &str = "0123456789abcdef";
 
 /// A daemon that says what it is told to say, and a server that asks it. Both end with the test.
@@ -47,7 +51,8 @@ fn room(access: Access) -> Room {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         listener.set_nonblocking(true).unwrap();
         runtime.block_on(async {
-            serve_on(vec![tokio::net::TcpListener::from_std(listener).unwrap()], Server::new(access, paths)).await
+            serve_on(vec![tokio::net::TcpListener::from_std(listener).unwrap()], Server::new(access, paths, &[at]))
+                .await
         });
     });
     Room { at, status, _dir: dir }
@@ -65,6 +70,10 @@ fn told(status: Status) -> Told {
     let reply = Reply { age_ms: 0, answer: Answer::Status(Box::new(status)) };
     let version = Some(crate::VERSION.to_owned());
     Told { decisions: Some(vec![of]), level, version, found, ..Told::alone(reply) }
+}
+
+fn seen(status: Status) -> crate::ctl::status::Seen {
+    crate::ctl::status::Seen::of(Told { found: Default::default(), ..told(status) }).unwrap()
 }
 
 impl Room {
@@ -86,7 +95,7 @@ impl Room {
 
 #[test]
 fn the_page_is_small_and_loads_nothing_from_elsewhere() {
-    let room = room(Access::Local);
+    let room = room(LOCAL);
     let mut size = 0;
     for path in ["/", "/page.css", "/page.js"] {
         let (head, body) = room.get(path, "");
@@ -103,7 +112,7 @@ fn the_page_is_small_and_loads_nothing_from_elsewhere() {
 
 #[test]
 fn the_picture_is_that_of_status_with_the_last_events() {
-    let room = room(Access::Local);
+    let room = room(LOCAL);
     let (head, body) = room.get("/status.json", "");
     assert!(head.contains("application/json"), "{head}");
     let picture: serde_json::Value = serde_json::from_str(&body).unwrap();
@@ -116,8 +125,8 @@ fn the_picture_is_that_of_status_with_the_last_events() {
 }
 
 #[test]
-fn a_change_comes_to_a_page_that_is_open() {
-    let room = room(Access::Local);
+fn a_change_comes_to_an_open_stream() {
+    let room = room(LOCAL);
     let mut lines = room.send("GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n").lines();
     let mut next = || loop {
         let line = lines.next().unwrap().unwrap();
@@ -134,7 +143,7 @@ fn a_change_comes_to_a_page_that_is_open() {
 
 #[test]
 fn figures_are_of_this_moment_or_none() {
-    let room = room(Access::Local);
+    let room = room(LOCAL);
     let (_, figures) = room.get("/metrics", "");
     for line in [
         &format!("systole_group_held{{group=\"{KEY}\"}} 1"),
@@ -160,7 +169,7 @@ fn figures_are_of_this_moment_or_none() {
 
 #[test]
 fn a_load_balancer_learns_who_has_a_group() {
-    let room = room(Access::Local);
+    let room = room(LOCAL);
     let asked = |path: &str| room.get(path, "").0.split(' ').nth(1).unwrap().to_owned();
     let group = format!("/owner?group={}", KEY.replace(':', "%3A").replace('/', "%2F"));
     assert_eq!([asked("/owner"), asked(&group), asked("/owner?group=other")], ["200", "200", "404"]);
@@ -169,15 +178,17 @@ fn a_load_balancer_learns_who_has_a_group() {
 }
 
 #[test]
-fn who_does_not_know_the_word_sees_nothing() {
+fn without_the_token_nothing_is_shown() {
     let room = room(Access::Token(WORD.into()));
     let code = |path: &str, more: &str| room.get(path, more).0.split(' ').nth(1).unwrap().to_owned();
-    assert_eq!(code("/status.json", ""), "403");
+    assert_eq!([code("/status.json", ""), code("/view.json", "")], ["403"; 2]);
     assert_eq!(code("/?token=0123456789abcdee", ""), "403");
     assert_eq!(code("/metrics", &format!("Authorization: Bearer {WORD}\r\n")), "200");
     let (head, _) = room.get(&format!("/?token={WORD}"), "");
     assert!(
-        head.starts_with("HTTP/1.1 303") && head.contains("location: /\r\n") && head.contains("HttpOnly"),
+        head.starts_with("HTTP/1.1 303")
+            && head.contains("location: ./\r\n")
+            && head.contains("HttpOnly; SameSite=Lax"),
         "{head}"
     );
     assert_eq!(code("/", &format!("Cookie: other=1; systole={WORD}\r\n")), "200");
@@ -189,11 +200,12 @@ fn who_does_not_know_the_word_sees_nothing() {
 
 #[test]
 fn a_strange_name_for_this_machine_and_orders_are_refused() {
-    let room = room(Access::Local);
+    let room = room(Access::Local(vec!["ha.example.org".into()]));
     let head = |request: &str| room.send(request).lines().next().unwrap().unwrap();
     assert!(head("GET / HTTP/1.1\r\nHost: rebound.example\r\n\r\n").contains("403"));
     assert!(head("GET / HTTP/1.1\r\nHost: LocalHost:6940\r\n\r\n").contains("200"));
     assert!(head("GET / HTTP/1.1\r\nHost: [::1]:6940\r\n\r\n").contains("200"));
+    assert!(head("GET / HTTP/1.1\r\nHost: HA.example.org:443\r\n\r\n").contains("200"));
     assert!(head("POST / HTTP/1.1\r\nHost: localhost\r\n\r\n").contains("405"));
     assert!(head("nonsense\r\n\r\n").contains("400"));
 }
@@ -201,11 +213,11 @@ fn a_strange_name_for_this_machine_and_orders_are_refused() {
 #[test]
 fn other_machines_are_served_only_with_a_word() {
     let outside = "192.0.2.1:6940".parse().unwrap();
-    assert!(Access::of(&[outside], None).unwrap_err().contains("--token-file"));
+    assert!(Access::of(&[outside], None, &[]).unwrap_err().contains("--token-file"));
     let file = tempfile::NamedTempFile::new().unwrap();
     for (text, good) in [("0123456789abcdef\r\n", true), ("short", false), ("with a blank inside", false), ("", false)]
     {
         std::fs::write(file.path(), text).unwrap();
-        assert_eq!(Access::of(&[outside], Some(file.path())).is_ok(), good, "{text:?}");
+        assert_eq!(Access::of(&[outside], Some(file.path()), &[]).is_ok(), good, "{text:?}");
     }
 }

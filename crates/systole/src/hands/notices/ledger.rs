@@ -3,9 +3,9 @@
 //! Not here: words (title, compose), which of two nodes tells (turn).
 
 use super::gather::Batch;
-use super::stands::{Stands, stands};
 use super::subject::Subject;
 use crate::hands::news::Fact;
+use crate::verdict::stands::{Stands, stands};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use systole_core::output::GroupChange;

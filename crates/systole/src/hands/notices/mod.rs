@@ -7,7 +7,6 @@ mod gather;
 mod hook;
 mod ledger;
 mod payload;
-mod stands;
 mod subject;
 #[cfg(test)]
 mod tests;

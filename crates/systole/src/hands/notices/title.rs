@@ -3,9 +3,9 @@
 
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
-use super::stands::{Stands, several, stands, why_down};
 use crate::hands::news::{Fact, Words};
 use crate::time::span;
+use crate::verdict::stands::{Stands, stands, why_down};
 use std::collections::BTreeMap;
 use systole_core::output::GroupChange;
 use systole_core::status::GroupStatus;
@@ -27,6 +27,11 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
         parts.extend(down(telling, status, words, &mut told));
     }
     let batch = &telling.batch;
+    // In a split brain each node takes the other one for dead. Only the network says that it is not.
+    let rival = batch.events.iter().rfind(|one| matches!(one.fact, Fact::Event(Event::AlsoAnswers { .. })));
+    if let Some(Fact::Event(Event::AlsoAnswers { address, over: false, .. })) = rival.map(|one| &one.fact) {
+        parts.push(format!("two machines answer for {address}"));
+    }
     for one in &batch.events {
         let Fact::Event(Event::BothHold { key, .. }) = &one.fact else { continue };
         if !told.contains(&key.as_str()) {
@@ -126,5 +131,15 @@ fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
         Some(Happened { fact: Fact::Found(_) | Fact::Mended(_), text, .. }) => format!("{}: {text}", words.me),
         Some(one) => one.text.clone(),
         None => String::new(),
+    }
+}
+
+/// Groups as people call them: nothing for none, and no more than a line can hold.
+fn several(keys: &[&str], words: &Words) -> Option<String> {
+    let names: Vec<&str> = keys.iter().map(|key| words.group(key)).collect();
+    match &names[..] {
+        [] => None,
+        [first, second, rest @ ..] if rest.len() > 1 => Some(format!("{first}, {second} and {} more", rest.len())),
+        few => Some(few.join(", ")),
     }
 }

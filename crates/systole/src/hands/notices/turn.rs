@@ -3,7 +3,7 @@
 //! Not here: what is told (ledger), the words between nodes (asides).
 
 use super::ledger::Telling;
-use super::stands::{Stands, stands};
+use crate::verdict::stands::{Stands, stands};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_core::{NodeState, Status};

@@ -1,199 +1,146 @@
 "use strict";
-// Shows the pictures that /events sends. All words of a picture are put in as text, never as markup.
+// Asks for view.json and draws it. The server words everything; its words go in as text, never as markup.
+// Each request finds its own way, so under a service address the page follows a takeover, and no proxy holds it back.
+
+const PAUSE = 1000;
+const PAUSE_HIDDEN = 5000;
+const TIMEOUT = 4000;
+// Two answers are missing by then.
+const STALE = 3000;
+const SIGNS = { fine: "✓", degraded: "!", down: "✕", unknown: "?" };
+// Only some commands take an argument. A name may be quoted or hold colons, and a sentence may end in one.
+const COMMAND = /\b((?:systemctl [a-z]+|systole (?:cleanup|maintenance|why)) (?:'[^']*'|"[^"]*"|[^\s,;()]*[^\s,;:().])|systole [a-z]+(?: --[a-z-]+)*)/;
 
 const at = (id) => document.getElementById(id);
-// The server sends a picture every ten seconds at least.
-const OLD_AFTER = 25_000;
+let last = null;
+let answered = Date.now();
+let refused = false;
+let wake = () => {};
 
-let picture = null;
-let received = 0;
-let stream = null;
-
-function make(tag, text, name) {
+// make("p quiet", ...) is a <p class="quiet">.
+function make(kind, ...children) {
+  const [tag, ...classes] = kind.split(" ");
   const made = document.createElement(tag);
-  if (text !== undefined) made.textContent = text;
-  if (name) made.className = name;
+  made.className = classes.join(" ");
+  made.append(...children.filter(Boolean));
   return made;
 }
 
-// A long name breaks behind its dots, colons and slashes, not within a word.
-function named(text) {
-  const made = make("b");
-  for (const part of text.match(/[^.:/-]*[.:/-]|[^.:/-]+/g) || []) made.append(part, document.createElement("wbr"));
-  return made;
+function toned(tone, element) {
+  element.dataset.tone = tone;
+  return element;
 }
 
-function span(ms) {
-  const s = Math.max(0, Math.floor(ms / 1000));
-  if (s < 60) return `${s} s`;
-  if (s < 3600) return `${Math.floor(s / 60)} min ${s % 60} s`;
-  if (s < 86400) return `${Math.floor(s / 3600)} h ${Math.floor((s % 3600) / 60)} min`;
-  return `${Math.floor(s / 86400)} d ${Math.floor((s % 86400) / 3600)} h`;
+// Changes only what differs: a selection, an open list and the place of a screen reader all survive.
+function patch(parent, ...children) {
+  const same = (old, fresh) => ["nodeName", "className", "href"].every((key) => old[key] === fresh[key]);
+  const wanted = [...make("div", ...children).childNodes];
+  wanted.forEach((fresh, index) => {
+    const old = parent.childNodes[index];
+    if (!old) parent.append(fresh);
+    else if (old.isEqualNode(fresh)) return;
+    else if (!same(old, fresh)) old.replaceWith(fresh);
+    else if (old.nodeType === Node.TEXT_NODE) old.data = fresh.data;
+    else {
+      Object.assign(old.dataset, fresh.dataset);
+      patch(old, ...fresh.childNodes);
+    }
+  });
+  while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }
 
-// A span that grows while the page is looked at.
-function growing(before, ms, after) {
-  const made = make("span");
-  made.dataset.since = received - ms;
-  made.dataset.before = before;
-  made.dataset.after = after;
-  return made;
+// One tap selects a command.
+const sentence = (text) => text.split(COMMAND).map((part, index) => (index % 2 ? make("code", part) : part));
+const link = (href, text) => Object.assign(make("a", text), { href });
+
+// The first rows, and the others behind one tap.
+function list(rows, first, more = (count) => `${count} more`) {
+  const rest = rows.length > first + 1 ? rows.splice(first) : [];
+  const folded = rest.length && make("details", make("summary", more(rest.length)), make("ul", ...rest));
+  return rows.length && make("div card", make("ul", ...rows), folded);
 }
 
-function tick() {
-  // After a proxy's "bad gateway", as while the machine boots, a browser does not try again.
-  if (stream?.readyState === EventSource.CLOSED) listen();
-  const now = Date.now();
-  for (const each of document.querySelectorAll("[data-since]")) {
-    each.textContent = each.dataset.before + span(now - each.dataset.since) + each.dataset.after;
+// An empty section keeps its place, so that those below it stay the same elements.
+const section = (title, content) => make("section", content && make("h2", title), content);
+
+const trouble = (one) => toned(one.tone, make("li trouble", ...sentence(one.text)));
+const standing = (kind, tag, one) =>
+  toned(one.tone, make(kind, make("b", one.name), make(`${tag} state`, one.state), make("p quiet", one.note)));
+const happened = (one) => make("li event", make("span quiet", make("p", one.time), make("p", one.node)), make("p", one.text));
+
+function nodes(all) {
+  const box = (one) => standing("div node card", "p", one);
+  const links = (one) => one.links.length && make("ul links", ...one.links.map((it) => toned(it.tone, make("li", it.text))));
+  if (all.length === 2) return make("div nodes pair", box(all[0]), links(all[0]) || links(all[1]) || make("div"), box(all[1]));
+  return all.length && make("div nodes", ...all.flatMap((one) => [box(one), links(one)]));
+}
+
+// Word and headline are read out when they change. Times stand outside of them.
+function verdict({ tone, word, headline, why, since }, ...source) {
+  toned(tone, at("verdict"));
+  patch(at("word"), word);
+  patch(at("headline"), headline);
+  patch(at("why"), why);
+  patch(at("since"), since);
+  const useful = (other) => new URL(other.url).host !== location.host && (tone === "unknown" || other.name !== last.node);
+  patch(at("source"), ...source, ...(last?.others ?? []).filter(useful).map((other) => link(other.url, `Page of ${other.name}`)));
+  const title = `${SIGNS[tone]} ${headline}`;
+  if (document.title === title) return;
+  document.title = title;
+  const fill = getComputedStyle(at("verdict")).backgroundColor;
+  const dot = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 2 2"><circle cx="1" cy="1" r="1" fill="${fill}"/></svg>`;
+  at("icon").href = `data:image/svg+xml,${encodeURIComponent(dot)}`;
+}
+
+function show(view) {
+  last = view;
+  document.body.classList.remove("stale");
+  verdict(view, view.node && make("span", `Seen from ${view.node} at ${view.time}`));
+  const days = view.history.map((day) => section(day.title, list(day.events.map(happened), 6, (count) => `${count} earlier`)));
+  patch(
+    at("view"),
+    section("What to do", list(view.troubles.map(trouble), 2)),
+    section("Nodes", nodes(view.nodes)),
+    section("Groups", view.groups.length > 1 && list(view.groups.map((one) => standing("li group", "span", one)), 4)),
+    make("div", ...days),
+    section("Good to know", list(view.remarks.map((text) => make("li quiet", ...sentence(text))), 3)),
+  );
+}
+
+function stale() {
+  document.body.classList.add("stale");
+  const since = last && `Below is how it stood at ${last.time}. This page keeps asking.`;
+  if (!refused) return verdict({ tone: "unknown", word: "Not known", headline: `No answer from ${last?.node || location.host}`, since });
+  const cure = "Both nodes need the same word in their file webtoken.";
+  verdict({ tone: "unknown", word: "Not known", headline: "The token is refused", since: cure }, link("./", "Enter it"));
+}
+
+async function follow() {
+  let overdue = setTimeout(stale, STALE);
+  for (;;) {
+    const pause = document.hidden ? PAUSE_HIDDEN : PAUSE;
+    const abort = new AbortController();
+    setTimeout(() => abort.abort(), TIMEOUT);
+    // Counted from the question, as a browser lets a hidden page ask only once a minute.
+    overdue ??= setTimeout(stale, STALE - PAUSE);
+    try {
+      refused = false;
+      const answer = await fetch("view.json", { signal: abort.signal });
+      refused = answer.status === 403;
+      show(await answer.json());
+      answered = Date.now();
+      clearTimeout(overdue);
+      overdue = null;
+    } catch {
+      if (refused || document.body.classList.contains("stale")) stale();
+    }
+    await new Promise((resolve) => setTimeout((wake = resolve), pause));
   }
-  const age = now - received;
-  const old = picture !== null && age > OLD_AFTER;
-  document.body.classList.toggle("old", old);
-  if (old) {
-    at("verdict").dataset.exit = "wait";
-    at("sign").textContent = "?";
-    at("headline").textContent = "No connection";
-    at("seen").textContent = `This is what was known ${span(age)} ago. Look at the other machine's page.`;
-  }
 }
 
-// Only some commands are followed by a word of their own; a key has colons in it, and a sentence may end one.
-const COMMAND = /\b(?:(?:systemctl [a-z]+|systole (?:cleanup|maintenance)) [^\s,;()]*[^\s,;:().]|systole [a-z]+)/g;
-
-// Commands in a sentence of the daemon are shown so that one tap selects them, and groups called by their names.
-function sentence(text) {
-  const made = make("li");
-  // Whole words: one address may begin as another one does.
-  const names = new Map(Object.entries(picture.names || {}));
-  text = text.replace(/[^\s,;()]*[^\s,;:().]/g, (word) => names.get(word) || word);
-  let rest = text;
-  for (const [command] of text.matchAll(COMMAND)) {
-    const place = rest.indexOf(command);
-    made.append(rest.slice(0, place), make("code", command));
-    rest = rest.slice(place + command.length);
-  }
-  made.append(rest);
-  return made;
-}
-
-function clock(at) {
-  return new Date(at).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit" });
-}
-
-function headline(exit) {
-  if (picture.exit === 0 && exit === 1) return "Not everything is watched";
-  const down = picture.groups?.filter((group) => group.owners.length === 0).length;
-  if (exit === 0) return "Everything is fine";
-  if (exit === 1 && picture.maintenance) return `Maintenance until ${clock(received + picture.maintenance.left_ms)}`;
-  if (exit === 1) return "The services run, but something is amiss";
-  if (exit === 3) return "The daemon does not answer";
-  return down === 1 ? "A service is down" : `${down || "Some"} services are down`;
-}
-
-function group(each) {
-  const made = make("li");
-  const blocked = each.here === "blocked" ? [...each.blocked_on, picture.node] : each.blocked_on;
-  const owners = each.owners.filter((name) => !blocked.includes(name));
-  const answers = each.elsewhere?.answers;
-  const nobody = answers ? "somewhere else" : "on no machine";
-  const state = make("span", owners.length ? `on ${owners.join(" and ")}` : nobody, "state");
-  state.dataset.exit = owners.length === 1 ? 0 : owners.length || answers?.serves ? 1 : 2;
-  if (each.here === "starting" || each.here === "stopping") {
-    state.textContent = `${each.here} on ${picture.node}`;
-    state.dataset.exit = 1;
-  }
-  const more = make("span", "", "quiet");
-  // Time and reason are those of this machine, and say nothing of another one that has it.
-  if (owners.length && !owners.includes(picture.node)) {
-    more.append("this machine stands by");
-  } else {
-    more.append(growing("for ", each.since_ms, ""));
-    if (each.why) more.append(`: ${each.why}`);
-  }
-  if (!owners.includes(each.home)) more.append(` (home: ${each.home})`);
-  // The key stays in sight: commands and logs have it.
-  if (picture.names[each.key]) more.append(` – ${each.key}`);
-  made.append(named(picture.names[each.key] || each.key), state, more);
-  return made;
-}
-
-function node(each) {
-  const made = make("div", undefined, "node");
-  const well = each.state === "active" || each.state === "up";
-  made.dataset.exit = well ? 0 : 2;
-  const has = picture.groups.filter((one) => one.owners.includes(each.name)).length;
-  const words = { active: "alive", up: "starting", dead: "dead", init: "never heard" };
-  // What speaks and cannot be believed is not dead.
-  const strange = each.named?.some((name) => name["wrong-key"] || name["wrong-version"]);
-  made.append(named(each.name), make("span", strange ? "not understood" : words[each.state] || each.state, "state"));
-  made.append(make("p", has === 0 ? "has no service" : has === 1 ? "has 1 service" : `has ${has} services`, "quiet"));
-  const heard = make("p", each.me ? "this page is from here" : undefined, "quiet");
-  if (!well && !each.me && each.last_beat_ms !== null) heard.append(growing("last heard ", each.last_beat_ms, " ago"));
-  made.append(heard);
-  return made;
-}
-
-function links(each) {
-  const made = make("ul", undefined, "links");
-  for (const link of each.links) {
-    const name = link.link.replace("/dev/", "");
-    made.append(make("li", link.up ? name : `${name} silent`, link.up ? "" : "down"));
-  }
-  return made;
-}
-
-function happened(event) {
-  const made = make("li");
-  const from = event.from ? ` from ${event.from}` : "";
-  const what = { taken: `Taken${from}`, restarted: "Started again", kept: "Kept over a restart", released: "Given up" };
-  const time = make("time", new Date(event.at_ms).toLocaleString());
-  time.dateTime = new Date(event.at_ms).toISOString();
-  made.append(time, make("b", `${what[event.what] || event.what}: `), picture.names[event.group] || event.group, make("p", event.why, "quiet"));
-  if (event.outcome === null) made.append(make("p", "still under way", "quiet"));
-  if (event.outcome?.failed) made.append(make("p", `failed: ${event.outcome.failed.why}`, "quiet"));
-  return made;
-}
-
-function show() {
-  const exit = picture.exit || Math.min(picture.not_watched?.length || 0, 1);
-  at("verdict").dataset.exit = exit;
-  at("troubles").dataset.exit = exit;
-  at("sign").textContent = exit === 0 ? "✓" : exit === 1 ? "!" : "✕";
-  at("headline").textContent = headline(exit);
-  document.title = `${exit === 0 ? "✓" : "✕"} ${picture.node || "Systole"}`;
-  at("seen").replaceChildren(picture.node ? `as ${picture.node} sees it, ` : "", growing("", 0, " ago"));
-  at("troubles").replaceChildren(...(picture.troubles || [picture.why]).map(sentence));
-  at("picture").hidden = false;
-  for (const section of document.querySelectorAll("main section")) section.hidden = !picture.node;
-  if (!picture.node) return tick();
-
-  at("groups").replaceChildren(...picture.groups.map(group));
-  const nodes = picture.nodes.filter((each) => each.state !== "ping");
-  const pair = nodes.length === 2;
-  at("nodes").className = pair ? "pair" : "";
-  const boxes = nodes.map((each) => (pair || each.me ? [node(each)] : [node(each), links(each)])).flat();
-  if (pair) boxes.splice(1, 0, links(nodes.find((each) => !each.me)));
-  at("nodes").replaceChildren(...boxes);
-  at("level").textContent = picture.level_text || "being derived from the files";
-  at("events").replaceChildren(...picture.events.map(happened));
-  if (picture.events.length === 0) at("events").append(make("li", "Nothing since this machine was started."));
-  tick();
-}
-
-// A browser opens six connections to a server: a page that nobody looks at must not keep one.
-function listen() {
-  stream?.close();
-  stream = null;
-  if (document.hidden) return;
-  stream = new EventSource("/events");
-  stream.onmessage = (event) => {
-    picture = JSON.parse(event.data);
-    received = Date.now();
-    show();
-  };
-}
-
-document.addEventListener("visibilitychange", listen);
-setInterval(tick, 1000);
-listen();
+// A phone that comes out of a pocket must not show last night as the present.
+document.addEventListener("visibilitychange", () => {
+  if (Date.now() - answered > PAUSE_HIDDEN + STALE) stale();
+  wake();
+});
+follow();

@@ -1,0 +1,76 @@
+//! One view for all open pages, so that the daemon and the other node are asked no more often for a hundred than for one.
+//! Not here: what is in it (view).
+
+use super::others::{self, Other};
+use super::{picture, view};
+use crate::ctl::client::{Client, History};
+use crate::ctl::history::Stories;
+use crate::ctl::status::Seen;
+use crate::paths::Paths;
+use hyper::body::Bytes;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout};
+
+/// A view is shared for this long.
+const FRESH: Duration = Duration::from_millis(250);
+/// What is slow to get is renewed after a change, but no sooner than this: the other node limits the questions in a minute.
+const SOONEST: Duration = Duration::from_secs(5);
+const LATEST: Duration = Duration::from_secs(30);
+/// The status waits no longer for it.
+const GRACE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub struct Cache {
+    view: Option<(Instant, Bytes)>,
+    stories: Slow<Stories>,
+    others: Slow<Vec<Other>>,
+}
+
+impl Cache {
+    pub fn fresh(&self) -> Option<Bytes> {
+        self.view.as_ref().filter(|(made, _)| made.elapsed() < FRESH).map(|(_, view)| view.clone())
+    }
+
+    /// Makes the view of what the daemon has just said.
+    pub async fn renew(&mut self, seen: Result<Seen, String>, paths: &Paths, places: &[SocketAddr]) -> Bytes {
+        let view = match seen {
+            Ok(seen) => {
+                let (paths, places, copy) = (paths.clone(), places.to_vec(), seen.clone());
+                let state = picture::lasting(&picture::object(&seen));
+                self.stories.renew(state, move || Client::of(&paths).ask(History).unwrap_or_default()).await;
+                self.others.renew(Value::Null, move || others::find(&places, &copy)).await;
+                view::of(&seen, &self.stories.value)
+            }
+            Err(why) => view::without_daemon(why),
+        };
+        let view = Bytes::from(json!(view::View { others: self.others.value.clone(), ..view }).to_string());
+        self.view = Some((Instant::now(), view.clone()));
+        view
+    }
+}
+
+/// A value that is fetched in the background.
+#[derive(Debug, Default)]
+struct Slow<T> {
+    value: T,
+    /// When it was last asked for, and the state of the pair then.
+    asked: Option<(Instant, Value)>,
+    fetching: Option<JoinHandle<T>>,
+}
+
+impl<T: Default + Send + 'static> Slow<T> {
+    async fn renew(&mut self, state: Value, fetch: impl FnOnce() -> T + Send + 'static) {
+        let due = |(at, then): &(Instant, Value)| at.elapsed() >= if *then == state { LATEST } else { SOONEST };
+        if self.fetching.is_none() && self.asked.as_ref().is_none_or(due) {
+            (self.asked, self.fetching) = (Some((Instant::now(), state)), Some(spawn_blocking(fetch)));
+        }
+        if let Some(fetching) = &mut self.fetching
+            && let Ok(fetched) = timeout(GRACE, fetching).await
+        {
+            (self.value, self.fetching) = (fetched.unwrap_or_default(), None);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Where a browser finds the page of each node. It needs them when its node is gone, or no node has the service address.
+//! Not here: whether they answer.
+
+use crate::ctl::status::Seen;
+use serde::Serialize;
+use std::net::{SocketAddr, ToSocketAddrs};
+use systole_core::NodeState;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Other {
+    pub name: String,
+    pub url: String,
+}
+
+/// Both nodes listen at the same `places`. This may wait for a name server.
+pub fn find(places: &[SocketAddr], seen: &Seen) -> Vec<Other> {
+    let nodes = seen.status.nodes.iter().filter(|node| node.state != NodeState::Ping);
+    let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+    let moves = |place: &SocketAddr| seen.called.contains_key(&place.ip().to_string());
+    let places: Vec<SocketAddr> = places.iter().copied().filter(|place| !moves(place)).collect();
+    let resolve = |name: &str, port| (name, port).to_socket_addrs().ok()?.find(|at| !at.ip().is_loopback());
+    // Debian resolves a machine's own name to loopback. Its address is then the one from which it reaches the others.
+    let own = |port| source(names.iter().find_map(|name| resolve(name, port))?);
+    let me = seen.status.node.as_str();
+    choose(&places, &names, |name, port| resolve(name, port).or_else(|| own(port).filter(|_| name == me)))
+}
+
+/// Asks the kernel for the route; nothing is sent.
+fn source(to: SocketAddr) -> Option<SocketAddr> {
+    let socket = std::net::UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect(to).ok()?;
+    Some((socket.local_addr().ok()?.ip(), to.port()).into())
+}
+
+fn choose(places: &[SocketAddr], names: &[&str], resolve: impl Fn(&str, u16) -> Option<SocketAddr>) -> Vec<Other> {
+    let other = |name: &str, at: String| Other { name: name.to_owned(), url: format!("http://{at}/") };
+    if let Some(port) = places.iter().find(|place| place.ip().is_unspecified()).map(SocketAddr::port) {
+        // A phone knows no /etc/hosts of the pair, so an address is better than a name.
+        let at = |name| resolve(name, port).map_or_else(|| format!("{name}:{port}"), |at| at.to_string());
+        return names.iter().map(|name| other(name, at(name))).collect();
+    }
+    let listed = |place: &SocketAddr| {
+        let name = names.iter().find(|name| resolve(name, place.port()) == Some(*place));
+        other(name.unwrap_or(&place.ip().to_string().as_str()), place.to_string())
+    };
+    places.iter().filter(|place| !place.ip().is_loopback()).map(listed).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn a_page_is_at_its_listed_address_or_at_its_name() {
+    let urls = |places: &str, resolved: &str| {
+        let places: Vec<SocketAddr> = places.split(' ').flat_map(str::parse).collect();
+        let all = choose(&places, &["beta"], |_, _| resolved.parse().ok());
+        all.into_iter().map(|other| other.url).collect::<String>()
+    };
+    assert_eq!(urls("192.0.2.2:81 127.0.0.1:80", ""), "http://192.0.2.2:81/");
+    assert_eq!(urls("0.0.0.0:80", "192.0.2.2:80"), "http://192.0.2.2:80/");
+    assert_eq!(urls("[::]:80", ""), "http://beta:80/");
+    assert_eq!(urls("127.0.0.1:80", "192.0.2.2:80"), "");
+}

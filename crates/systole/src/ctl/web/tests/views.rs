@@ -1,0 +1,33 @@
+//! The first line of the page in each state of the groups.
+
+use super::{samples, seen};
+use crate::ctl::web::view::{self, Tone};
+use systole_core::Status;
+use systole_core::status::GroupStatus;
+
+#[test]
+fn the_headline_names_what_stands_worst_among_fifty_groups() {
+    type Change = fn(&mut Status);
+    let cases: [(Change, Tone, &str, &str); 6] = [
+        (|_| {}, Tone::Fine, "50 groups run on alpha", "g0"),
+        (|s| s.groups.truncate(1), Tone::Fine, "g0 runs on alpha", "g0"),
+        (|s| s.groups[49].owners.clear(), Tone::Down, "g49 is down", "g49"),
+        // A try is no service.
+        (|s| s.groups[7].starting.push(s.node.clone()), Tone::Down, "g7 is down", "g7"),
+        (
+            |s| s.groups[40..].iter_mut().for_each(|one| one.owners.clear()),
+            Tone::Down,
+            "10 of 50 groups are down",
+            "g40",
+        ),
+        (|s| s.groups[9].owners.push(s.nodes[1].name.clone()), Tone::Down, "g9 is on two machines", "g9"),
+    ];
+    for (change, tone, headline, first) in cases {
+        let mut status = samples::status();
+        status.groups =
+            (0..50).map(|at| GroupStatus { name: Some(format!("g{at}")), ..status.groups[0].clone() }).collect();
+        change(&mut status);
+        let view = view::of(&seen(status), &Default::default());
+        assert_eq!((view.tone, &*view.headline, &*view.groups[0].name), (tone, headline, first));
+    }
+}

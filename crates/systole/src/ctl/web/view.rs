@@ -1,0 +1,213 @@
+//! What the page says, in the words of `status`, `history` and the notices. The browser only draws it.
+//! Not here: anything for programs (picture, metrics). This form may change with every version.
+
+use super::others::Other;
+use crate::ctl::history::{self, Stories};
+use crate::ctl::status::Seen;
+use crate::exit;
+use crate::protocol::decision::Outcome;
+use crate::text::{clean, several};
+use crate::time::{Local, span};
+use crate::verdict::stands::{Stands, stands, why_down};
+use crate::verdict::{self, Trouble, joined, since};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use systole_core::status::{GroupStatus, LinkStatus, Named, NodeStatus};
+use systole_core::{NodeState, Status};
+use systole_sys::wait::wall_ms;
+
+/// The worst first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Tone {
+    Down,
+    Degraded,
+    Fine,
+    #[default]
+    Unknown,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct View {
+    pub tone: Tone,
+    pub word: &'static str,
+    pub headline: String,
+    pub why: String,
+    pub since: Option<String>,
+    pub node: String,
+    pub time: String,
+    pub others: Vec<Other>,
+    pub troubles: Vec<Sentence>,
+    pub nodes: Vec<Row>,
+    pub groups: Vec<Row>,
+    pub history: Vec<Value>,
+    pub remarks: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Sentence {
+    tone: Tone,
+    text: String,
+}
+
+/// A node or a group.
+#[derive(Debug, Serialize)]
+pub struct Row {
+    pub name: String,
+    tone: Tone,
+    state: String,
+    note: Option<String>,
+    links: Vec<Sentence>,
+}
+
+/// The other node may well serve, so this is grey and not red.
+pub fn without_daemon(why: String) -> View {
+    let (headline, time) = ("The daemon does not answer".to_owned(), Local::at(wall_ms()).time());
+    View {
+        word: "not known",
+        headline,
+        time,
+        troubles: vec![Sentence { tone: Tone::Down, text: why }],
+        ..View::default()
+    }
+}
+
+pub fn of(seen: &Seen, stories: &Stories) -> View {
+    let (status, now_ms) = (&*seen.status, wall_ms());
+    let (mut troubles, remarks): (Vec<_>, Vec<_>) =
+        seen.troubles().into_iter().partition(|one| one.code > 0 || one.is_doubt());
+    troubles.sort_by_key(|one| std::cmp::Reverse(one.code));
+    let tone = |one: &Trouble| if one.code == exit::DOWN { Tone::Down } else { Tone::Degraded };
+    let maintained = status.maintenance.is_some() && verdict::worst(&troubles) < exit::DOWN;
+    let mut groups: Vec<Row> = status.groups.iter().map(|one| group(one, status, now_ms)).collect();
+    groups.sort_by_key(|row| row.tone);
+    let remarks =
+        remarks.into_iter().map(|one| one.text).chain(history::remarks(stories).map(|text| format!("History: {text}")));
+    let view = View {
+        tone: troubles.first().map_or(Tone::Fine, tone),
+        word: if maintained { "maintenance" } else { verdict::headline(&troubles) },
+        node: status.node.to_string(),
+        time: Local::at(now_ms).time(),
+        troubles: troubles.iter().map(|one| Sentence { tone: tone(one), text: one.text.clone() }).collect(),
+        nodes: status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(|one| node(one, status)).collect(),
+        groups,
+        history: days(stories, now_ms),
+        remarks: remarks.chain(seen.level.iter().map(|level| level.text.clone())).collect(),
+        ..View::default()
+    };
+    answered(view, seen, now_ms)
+}
+
+/// Adds the one line that decides whether somebody gets up. It names the groups that stand worst.
+fn answered(mut view: View, seen: &Seen, now_ms: u64) -> View {
+    let (status, me) = (&*seen.status, &seen.status.node);
+    let rivals = seen.found.by_kind().rivals;
+    // While all nodes are heard, a rival is a third machine, or the memory of a split that has ended.
+    let apart = status.nodes.iter().any(|node| matches!(node.state, NodeState::Dead | NodeState::Init));
+    let contested = rivals
+        .iter()
+        .filter(|rival| apart && !rival.unanswered)
+        .filter_map(|rival| seen.called.get(&rival.address?.to_string()));
+    let contested: Vec<&String> = contested.collect();
+    let those = |test: &dyn Fn(&GroupStatus) -> bool| status.groups.iter().filter(|one| test(one)).collect::<Vec<_>>();
+    let say = |groups: &[&GroupStatus], one: &str, many: &str| match groups {
+        [group] => format!("{} {one}", group.label()),
+        _ if groups.len() == status.groups.len() => format!("{} groups {many}", groups.len()),
+        _ => format!("{} of {} groups {many}", groups.len(), status.groups.len()),
+    };
+    let latest =
+        |groups: &[&GroupStatus]| since(groups.iter().min_by_key(|one| Some(one.period.as_ref()?.for_ms))?, now_ms);
+    let down = those(&|one| stands(one, me) != Stands::Served);
+    let twice = those(&|one| one.serving(me).count() > 1 || contested.contains(&&one.key));
+    let unseen = those(&|one| one.serving(me).next().is_none());
+    if !down.is_empty() {
+        view.troubles.splice(0..0, down.iter().find_map(|one| last_failure(one, seen)));
+        let why = match down[..] {
+            [one] => why_down(one, status, &BTreeMap::new()),
+            _ => several(down.iter().map(|one| one.label())),
+        };
+        View { headline: say(&down, "is down", "are down"), why, since: latest(&down), ..view }
+    } else if !twice.is_empty() {
+        let why = "Mend the links between the nodes: one of them then stops by itself.".to_owned();
+        View {
+            tone: Tone::Down,
+            word: "split brain",
+            headline: say(&twice, "is", "are") + " on two machines",
+            why,
+            ..view
+        }
+    } else if !unseen.is_empty() {
+        View { headline: say(&unseen, "is", "are") + " on a machine that is not heard", ..view }
+    } else if status.groups.is_empty() {
+        View { headline: "No group is configured".to_owned(), ..view }
+    } else {
+        let all = those(&|_| true);
+        let owners = joined(all.iter().flat_map(|one| one.serving(me)).collect::<BTreeSet<_>>());
+        View { headline: say(&all, "runs on ", "run on ") + &owners, since: latest(&all), ..view }
+    }
+}
+
+/// What the service itself said, if its last start here failed.
+fn last_failure(group: &GroupStatus, seen: &Seen) -> Option<Sentence> {
+    let records = &seen.decisions.iter().find(|of| of.group == group.group)?.records;
+    let last = records.iter().filter(|record| record.outcome.is_some()).max_by_key(|record| record.at_ms)?;
+    let Some(Outcome::Failed { why }) = &last.outcome else { return None };
+    let at = Local::at(last.at_ms).time();
+    Some(Sentence { tone: Tone::Down, text: format!("{} at {at}: {}", group.label(), clean(why, 300)) })
+}
+
+fn group(group: &GroupStatus, status: &Status, now_ms: u64) -> Row {
+    let (tone, state) = match (stands(group, &status.node), joined(group.serving(&status.node))) {
+        (Stands::Tried | Stands::Down, _) => (Tone::Down, "down".to_owned()),
+        (Stands::Served, nobody) if nobody.is_empty() => (Tone::Degraded, "on another machine".to_owned()),
+        (Stands::Served, on) => {
+            (if verdict::about(group).is_empty() { Tone::Fine } else { Tone::Degraded }, format!("on {on}"))
+        }
+    };
+    Row { name: group.label().to_owned(), tone, state, note: since(group, now_ms), links: Vec::new() }
+}
+
+fn node(node: &NodeStatus, status: &Status) -> Row {
+    let refused = |named: &Named| matches!(named, Named::WrongKey { .. } | Named::WrongVersion { .. });
+    let (tone, state) = match node.state {
+        _ if node.named.iter().any(refused) => (Tone::Down, "not understood"),
+        NodeState::Dead => (Tone::Down, "not heard"),
+        NodeState::Init if !node.me => (Tone::Down, "never heard"),
+        NodeState::Init | NodeState::Up => (Tone::Degraded, "starting"),
+        NodeState::Active | NodeState::Ping => (Tone::Fine, "active"),
+    };
+    let served = status.groups.iter().filter(|one| one.serving(&status.node).any(|by| *by == node.name));
+    let note = match served.collect::<Vec<_>>()[..] {
+        _ if tone == Tone::Down => node.last_beat_ms.map(|ms| format!("for {}", span(ms))),
+        [] => Some("runs nothing".to_owned()),
+        [one] => Some(format!("runs {}", one.label())),
+        ref many => Some(format!("runs {} groups", many.len())),
+    };
+    let link = |one: &LinkStatus| {
+        let (tone, state) =
+            if one.up && node.state != NodeState::Dead { (Tone::Fine, "up") } else { (Tone::Down, "down") };
+        Sentence { tone, text: format!("{} {state}", one.link.0.trim_start_matches("/dev/")) }
+    };
+    Row {
+        name: node.name.to_string(),
+        tone,
+        state: state.to_owned(),
+        note,
+        links: node.links.iter().map(link).collect(),
+    }
+}
+
+/// The history of all nodes, day by day, the newest first.
+fn days(stories: &Stories, now_ms: u64) -> Vec<Value> {
+    let lines = history::newest(stories, None).into_iter().rev().map(|line| {
+        let at = Local::at(line.entry.at_ms);
+        (at.date(), json!({ "time": at.time(), "node": line.node, "text": clean(&line.entry.text, 1000) }))
+    });
+    let day = |lines: &[(String, Value)]| {
+        let when =
+            if lines[0].0 == Local::at(now_ms).date() { "today".to_owned() } else { format!("on {}", lines[0].0) };
+        json!({ "title": format!("What happened {when}"), "events": lines.iter().map(|(_, line)| line).collect::<Vec<_>>() })
+    };
+    lines.collect::<Vec<_>>().chunk_by(|one, next| one.0 == next.0).map(day).collect()
+}

@@ -1,0 +1,108 @@
+//! A real Chromium with the screen of a phone, on a third machine of the lab, driven by Debian's chromedriver.
+//! Not here: any scenario (web, pictures).
+
+use crate::pair::{Member, Pair, write};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use systole_lab::{Machine, Node, Process};
+
+pub const WORD: &str = "a-word-that-nobody-guesses";
+const FLAGS: &str = "--headless --disable-gpu --disable-quic --no-first-run --no-sandbox --disable-dev-shm-usage \
+                     --disable-background-networking --disable-component-update --disable-sync --user-data-dir=/tmp/browser";
+
+/// Serves the page on all addresses of that node.
+pub fn serve(pair: &Pair, member: &Member) -> Process {
+    write(&member.node, "webtoken", WORD, 0o600);
+    let other = if member.name() == "alpha" { "192.168.1.2 beta" } else { "192.168.1.1 alpha" };
+    member.sh(&format!("echo {other} >>/etc/hosts"));
+    let page = member.node.spawn("web", &["systole", "web", "--listen", "0.0.0.0:6940"]).unwrap();
+    pair.wait("the page", |_| Ok(member.node.run(&["curl", "-s", "http://127.0.0.1:6940/"])?.code() == Some(0)));
+    page
+}
+
+pub struct Browser {
+    session: String,
+    _driver: Process,
+    phone: Node,
+}
+
+impl Browser {
+    pub fn open(pair: &Pair) -> Browser {
+        let phone = Machine { name: "phone".into(), address: "192.168.1.50/24".into(), program: None, serial: None };
+        let mut phone = pair.lab.machine(phone).unwrap();
+        phone.power_on().unwrap();
+        let driver = phone.spawn("chromedriver", &["chromedriver", "--port=9515"]).unwrap();
+        let mut browser = Browser { session: String::new(), _driver: driver, phone };
+        let flags: Vec<&str> = FLAGS.split(' ').collect();
+        let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": flags } } } });
+        pair.wait("a browser", |_| {
+            let answer = browser.call("", &wanted);
+            browser.session.extend(answer["sessionId"].as_str().map(|id| format!("/{id}/")));
+            Ok(!browser.session.is_empty())
+        });
+        browser.look_like(360, "light");
+        browser
+    }
+
+    fn call(&self, what: &str, body: &Value) -> Value {
+        let url = format!("http://127.0.0.1:9515/session{}{what}", self.session);
+        let said = self.phone.run(&["curl", "-sS", "-m", "50", "--json", &body.to_string(), &url]).unwrap();
+        serde_json::from_str::<Value>(&said.out).map(|answer| answer["value"].clone()).unwrap_or_default()
+    }
+
+    fn devtools(&self, command: &str, parameters: &Value) -> Value {
+        self.call("goog/cdp/execute", &json!({ "cmd": command, "params": parameters }))
+    }
+
+    pub fn go(&self, url: &str) {
+        self.call("url", &json!({ "url": url }));
+    }
+
+    pub fn run(&self, script: &str) -> Value {
+        self.call("execute/sync", &json!({ "script": script, "args": [] }))
+    }
+
+    /// Waits until all these words stand in the first screen.
+    pub fn shows(&self, pair: &Pair, parts: &[&str]) {
+        let script = "const seen = (it) => it.checkVisibility() && it.getBoundingClientRect().bottom <= innerHeight;\
+                      return [...document.querySelectorAll('header, li, .node')].filter(seen).map((it) => it.innerText).join('|')";
+        let mut last = String::new();
+        pair.wait(&format!("a first screen that says {parts:?}"), |_| {
+            let text = self.run(script).to_string();
+            if text != last {
+                println!("screen: {text}");
+                last = text;
+            }
+            Ok(parts.iter().all(|part| last.contains(part)))
+        });
+    }
+
+    /// The window of a phone or of a desk, by day or by night.
+    pub fn look_like(&self, width: u32, scheme: &str) {
+        let size = json!({ "width": width, "height": 700, "deviceScaleFactor": 1, "mobile": width < 500 });
+        self.devtools("Emulation.setDeviceMetricsOverride", &size);
+        let media = json!({ "features": [{ "name": "prefers-color-scheme", "value": scheme }] });
+        self.devtools("Emulation.setEmulatedMedia", &media);
+    }
+
+    /// The first screen as PNG.
+    pub fn picture(&self) -> Vec<u8> {
+        STANDARD.decode(self.devtools("Page.captureScreenshot", &json!({}))["data"].as_str().unwrap()).unwrap()
+    }
+
+    /// The accessibility tree, in the order in which a screen reader reads it.
+    pub fn tree(&self) -> String {
+        let tree = self.devtools("Accessibility.getFullAXTree", &json!({}));
+        let nodes = tree["nodes"].as_array().unwrap();
+        let (mut text, mut next) = (String::new(), vec![&nodes[0]]);
+        while let Some(node) = next.pop() {
+            let [role, name] = ["role", "name"].map(|field| node[field]["value"].as_str().unwrap_or_default());
+            if !["none", "generic", "paragraph", "InlineTextBox"].contains(&role) {
+                text += &format!("{role} {name}\n");
+            }
+            let children = node["childIds"].as_array().into_iter().flatten().rev();
+            next.extend(children.filter_map(|id| nodes.iter().find(|node| node["nodeId"] == *id)));
+        }
+        text
+    }
+}
