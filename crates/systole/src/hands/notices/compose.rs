@@ -3,7 +3,7 @@
 
 use super::gather::Happened;
 use super::ledger::Telling;
-use super::title::title;
+use super::title::{contested, title};
 use crate::exit;
 use crate::hands::news::{Fact, Words};
 use crate::protocol::Found;
@@ -38,6 +38,9 @@ pub struct Notice {
     /// What no other node has to tell once this has arrived.
     #[serde(skip)]
     pub covers: Vec<u32>,
+    /// A service is down, or on two machines: that is worth waking somebody.
+    #[serde(skip)]
+    pub urgent: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -50,11 +53,6 @@ impl Notice {
     /// The text below the title.
     pub fn details(&self) -> &str {
         self.text.split_once('\n').map_or("", |(_, rest)| rest.trim_matches('\n'))
-    }
-
-    /// A service is down: that is worth waking somebody.
-    pub fn is_urgent(&self) -> bool {
-        self.exit == Some(exit::DOWN)
     }
 }
 
@@ -93,11 +91,12 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
         troubles.push(format!("and {more} more"));
     }
     let title = clean(&title(telling, status, words), TITLE);
+    let batch = telling.batch.folded(words);
     let mut text = format!("{title}\n");
-    if !telling.batch.events.is_empty() {
+    if !batch.events.is_empty() {
         let _ = writeln!(text, "\nWhat happened, by the clock of {me}:");
     }
-    for one in &telling.batch.events {
+    for one in &batch.events {
         let again = if one.times > 1 {
             format!(" ({} times until {})", one.times, Local::at(one.last_ms).time())
         } else {
@@ -105,8 +104,8 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
         };
         let _ = writeln!(text, "  {}  {}{again}", Local::at(one.at_ms).time(), one.text);
     }
-    if telling.batch.more > 0 {
-        let _ = writeln!(text, "  and {} events more", telling.batch.more);
+    if batch.more > 0 {
+        let _ = writeln!(text, "  and {} events more", batch.more);
     }
     if status.is_some() {
         let _ = writeln!(text, "\nHow it stands, seen from {me}, and what to do:");
@@ -116,9 +115,10 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
         }
     }
     let _ = writeln!(text, "\nMore, on {me}: systole status, systole why, systole history");
-    let events = telling.batch.events.iter().map(|one| Told { at_ms: one.at_ms, text: one.text.clone() }).collect();
+    let events = batch.events.iter().map(|one| Told { at_ms: one.at_ms, text: one.text.clone() }).collect();
     let text = shortened(&text, TEXT);
-    Notice { text, title, node: me.clone(), at_ms, exit, troubles, events, covers: telling.shared.clone() }
+    let urgent = exit == Some(exit::DOWN) || contested(&telling.batch).is_some();
+    Notice { text, title, node: me.clone(), at_ms, exit, troubles, events, covers: telling.shared.clone(), urgent }
 }
 
 /// What two machines have written at the same time is no trouble of this moment, and nobody else will ever say it.
@@ -150,5 +150,5 @@ pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
 
 fn bare(title: String, text: String, words: &Words, at_ms: u64) -> Notice {
     let (troubles, events, covers) = Default::default();
-    Notice { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers }
+    Notice { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
 }

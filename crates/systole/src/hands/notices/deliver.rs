@@ -22,6 +22,8 @@ use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 
+/// This many fit one packet.
+const DIGESTS: usize = 100;
 /// One try.
 const WITHIN: Duration = Duration::from_secs(30);
 /// The subject of a finding about a receiver begins with this.
@@ -183,8 +185,10 @@ impl Post {
 
     async fn try_once(&mut self, notice: &Notice) -> Result<(), String> {
         let told = self.way.tell(notice).await.map_err(|why| clean(&why, 500));
-        if told.is_ok() && !notice.covers.is_empty() {
-            self.around.others.hear_twice(Aside::Told(notice.covers.clone()));
+        if told.is_ok() {
+            for digests in notice.covers.chunks(DIGESTS) {
+                self.around.others.hear_twice(Aside::Told(digests.to_vec()));
+            }
         }
         self.is(told.as_ref().err());
         told

@@ -3,7 +3,7 @@
 
 use super::subject::Subject;
 use crate::hands::news::{Fact, Weight, Words};
-use crate::text::clean;
+use crate::text::{clean, several};
 use crate::time::span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,8 +17,11 @@ const QUIET: Duration = Duration::from_secs(3);
 const LONGEST: Duration = Duration::from_secs(60);
 /// After a failure nobody waits for the end: where a service fails everywhere it is tried again and again.
 const FAILED: Duration = Duration::from_secs(8);
-/// Events of one notice; what is beyond is counted.
-const EVENTS: usize = 40;
+/// Events that are kept for one notice, and the lines that it shows. What is beyond is counted.
+const EVENTS: usize = 2048;
+const LINES: usize = 40;
+/// More groups than this with the same event share a line.
+const APART: usize = 3;
 /// Of one sentence, in bytes.
 const TEXT: usize = 600;
 
@@ -38,6 +41,28 @@ pub struct Happened {
     pub lasted: Option<String>,
 }
 
+impl Happened {
+    /// The key of its group, and what happened to it for which reason.
+    fn of_group(&self) -> Option<(&str, (GroupChange, &str))> {
+        let Fact::Event(Event::Group { key, change, why, .. }) = &self.fact else { return None };
+        Some((key.as_str(), (*change, why.as_str())))
+    }
+
+    fn is_like(&self, other: &Happened) -> bool {
+        self.of_group().zip(other.of_group()).is_some_and(|((_, mine), (_, theirs))| mine == theirs)
+    }
+
+    /// The same sentence about the groups of all these.
+    fn for_all(&self, alike: &[&Happened], words: &Words) -> Happened {
+        let mut fact = self.fact.clone();
+        if let Fact::Event(Event::Group { key, .. }) = &mut fact {
+            *key = several(alike.iter().map(|one| one.of_group().map_or("", |(key, _)| words.group(key))));
+        }
+        let text = words.of(&fact).map_or_else(|| self.text.clone(), |(_, text)| clean(&text, TEXT));
+        Happened { text, ..self.clone() }
+    }
+}
+
 /// All that is one notice.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
@@ -49,17 +74,42 @@ pub struct Batch {
 impl Batch {
     /// The same sentence again is counted. What matters has a place, however many details came before it.
     pub fn push(&mut self, new: Happened) {
+        self.push_within(new, EVENTS);
+    }
+
+    fn push_within(&mut self, new: Happened, most: usize) {
         if let Some(known) = self.events.iter_mut().find(|known| known.text == new.text) {
             (known.times, known.last_ms) = (known.times + new.times, new.last_ms);
             return;
         }
-        if self.events.len() >= EVENTS {
+        if self.events.len() >= most {
             self.more += 1;
-            let lightest = self.events.iter().enumerate().min_by_key(|(_, one)| one.weight);
+            // Of equals the latest goes, as the cause comes first.
+            let lightest = self.events.iter().enumerate().rev().min_by_key(|(_, one)| one.weight);
             let Some(at) = lightest.filter(|(_, one)| one.weight < new.weight).map(|(at, _)| at) else { return };
             self.events.remove(at);
         }
         self.events.push(new);
+    }
+
+    /// As people read it: the same event of many groups is one line.
+    pub fn folded(&self, words: &Words) -> Batch {
+        let mut kinds: Vec<Vec<&Happened>> = Vec::new();
+        for one in &self.events {
+            match kinds.iter_mut().find(|alike| alike[0].is_like(one)) {
+                Some(alike) => alike.push(one),
+                None => kinds.push(vec![one]),
+            }
+        }
+        let mut folded = Batch { events: Vec::new(), more: self.more };
+        for one in &self.events {
+            match kinds.iter().find(|alike| alike.len() > APART && alike[0].is_like(one)) {
+                Some(alike) if alike[0] == one => folded.push_within(one.for_all(alike, words), LINES),
+                Some(_) => {}
+                None => folded.push_within(one.clone(), LINES),
+            }
+        }
+        folded
     }
 
     pub fn append(&mut self, other: Batch) {

@@ -47,14 +47,14 @@ pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
         HookFormat::Telegram => telegram(hook.clone(), notice),
         HookFormat::Ntfy => {
             let mut headers = vec!["Content-Type: text/plain; charset=utf-8".to_owned(), format!("Title: {title}")];
-            if notice.is_urgent() && !["priority", "prio", "p"].iter().any(|name| hook.has(name)) {
+            if notice.urgent && !["priority", "prio", "p"].iter().any(|name| hook.has(name)) {
                 headers.push("Priority: urgent".to_owned());
             }
             Payload { url: hook.url(), headers, body: shortened(details, USUAL) }
         }
         HookFormat::Gotify => {
             // Its app makes a sound from 4 on, and vibrates from 8 on.
-            let priority = if notice.is_urgent() { 8 } else { 5 };
+            let priority = if notice.urgent { 8 } else { 5 };
             whole(hook, notice, [("message", json!(details)), ("priority", json!(priority))])
         }
     }
@@ -83,7 +83,7 @@ fn markdown(notice: &Notice) -> String {
 /// An Adaptive Card. A `TextRun` is its only text that is not read as Markdown.
 fn card(notice: &Notice) -> Value {
     let block = |run: Value, spacing| json!({ "type": "RichTextBlock", "spacing": spacing, "inlines": [run] });
-    let color = if notice.is_urgent() { "attention" } else { "default" };
+    let color = if notice.urgent { "attention" } else { "default" };
     let title = json!({ "type": "TextRun", "text": notice.title, "weight": "bolder", "color": color });
     let mut body = vec![block(title, "none")];
     for line in shortened(notice.details(), USUAL).lines().filter(|line| !line.is_empty()) {

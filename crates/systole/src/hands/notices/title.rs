@@ -27,11 +27,7 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
         parts.extend(down(telling, status, words, &mut told));
     }
     let batch = &telling.batch;
-    // In a split brain each node takes the other one for dead. Only the network says that it is not.
-    let rival = batch.events.iter().rfind(|one| matches!(one.fact, Fact::Event(Event::AlsoAnswers { .. })));
-    if let Some(Fact::Event(Event::AlsoAnswers { address, over: false, .. })) = rival.map(|one| &one.fact) {
-        parts.push(format!("two machines answer for {address}"));
-    }
+    parts.extend(contested(batch).map(|address| format!("two machines answer for {address}")));
     for one in &batch.events {
         let Fact::Event(Event::BothHold { key, .. }) = &one.fact else { continue };
         if !told.contains(&key.as_str()) {
@@ -50,6 +46,14 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
     }
     parts.truncate(PARTS);
     parts.join("; ")
+}
+
+/// An address of ours that another machine has too. In a split brain each node takes the other one for dead, and only this tells.
+pub fn contested(batch: &Batch) -> Option<&String> {
+    batch.events.iter().rev().find_map(|one| match &one.fact {
+        Fact::Event(Event::AlsoAnswers { address, over, .. }) => Some((!*over).then_some(address)),
+        _ => None,
+    })?
 }
 
 /// Where it runs: " on beta".

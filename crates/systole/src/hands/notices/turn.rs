@@ -6,6 +6,7 @@ use super::ledger::Telling;
 use crate::verdict::stands::{Stands, stands};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_core::status::Period;
 use systole_core::{NodeState, Status};
 use tokio::time::Instant;
 
@@ -24,8 +25,10 @@ pub fn left(telling: &Telling, status: &Status) -> Duration {
     if telling.alone || able.peek().is_none() {
         return Duration::ZERO;
     }
-    let young = if status.uptime_ms < YOUNG_MS { LEFT_BY_THE_YOUNG } else { Duration::ZERO };
     let groups = || status.groups.iter().filter(|group| telling.concerns(&group.key));
+    let saw_it_begin = |period: &Period| period.on.is_none() && period.exact && period.for_ms < status.uptime_ms;
+    let knows = groups().any(|group| group.period.as_ref().is_some_and(saw_it_begin));
+    let young = if status.uptime_ms < YOUNG_MS && !knows { LEFT_BY_THE_YOUNG } else { Duration::ZERO };
     let serves =
         |node| groups().any(|group| stands(group, &status.node) == Stands::Served && group.owners.contains(node));
     let first = status.nodes.iter().find(|node| node.me || able.clone().any(|other| other.name == node.name));

@@ -1,0 +1,43 @@
+//! Subjects that have to be true and prompt in a large or young pair, and in a split brain.
+
+use super::*;
+use systole_core::status::Period;
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_of_fifty_groups_keeps_its_cause_and_its_count() {
+    let mut beta = node("beta");
+    beta.stands(dead);
+    beta.told(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
+    for change in [GroupChange::Acquiring, GroupChange::Acquired] {
+        for key in (0..50).map(|at| format!("g{at}")) {
+            beta.told(Event::Group { group: GroupId::of_key(&key), key, change, why: String::new() });
+        }
+    }
+    let notice = beta.heard.recv().await.unwrap();
+    assert_eq!(notice.title, "g0, g1 and 48 more: taken over by beta, as alpha is dead");
+    assert!(notice.events.len() == 3 && notice.text.contains("and 47 more) runs on beta"), "{}", notice.text);
+    assert!(!notice.urgent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_just_started_tells_at_once_of_an_outage_that_it_saw_begin() {
+    let mut alpha = node("alpha");
+    alpha.stands(|status| {
+        fails(status);
+        status.uptime_ms = 60_000;
+        status.groups[0].period = Some(Period { on: None, for_ms: 3000, exact: true });
+    });
+    alpha.told(group(GroupChange::Failed, "apache2: start failed"));
+    sleep(4 * SECOND).await;
+    assert_eq!(alpha.titles(), ["shop is down: neither alpha nor beta can start it"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_node_whose_address_answers_is_urgent() {
+    let mut alpha = node("alpha");
+    alpha.stands(dead);
+    alpha.told(Event::PeerDead { node: name("beta"), silent_ms: 3000 });
+    alpha.told(Event::AlsoAnswers { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
+    let notice = alpha.heard.recv().await.unwrap();
+    assert_eq!((notice.title.as_str(), notice.urgent), ("two machines answer for 192.168.1.236", true));
+}
