@@ -1,4 +1,4 @@
-//! What the page for browsers costs and how soon it is right: beats beside 500 open pages, a scrape meanwhile, and the moment at
+//! What the page for browsers costs and how soon it is right: beats beside 500 event streams, a scrape meanwhile, and the moment at
 //! which a takeover stands on the survivor's page. Not here: how it looks (tests).
 
 use crate::beats::{Part, add, part};
@@ -30,20 +30,20 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
         pair.alpha.node.spawn("pages", &words)
     });
     let _streams = streams.into_iter().collect::<Result<Vec<Process>>>()?;
-    pair.until("500 open pages", |_| {
+    pair.until("500 event streams", |_| {
         let open = pair.alpha.node.sh("ss -Htn state established sport = :6940 | wc -l")?.out;
         Ok((open.trim() == "500").then_some(()))
     })?;
     part(&mut pair, &mut watched, Some(grids), |pair| pair.idle(SPAN))?;
     add(figures, "while nobody looks at the page", &quiet);
-    add(figures, "beside 500 open pages", &watched);
+    add(figures, "beside 500 event streams", &watched);
     let scrape = "curl -sf -o /dev/null -w '%{time_total}\\n' http://127.0.0.1:6940/metrics";
     let took = (0..SCRAPES).map(|_| {
         let said = pair.alpha.node.sh(scrape)?.ok("a scrape")?.out;
         said.trim().parse::<f64>().map(|seconds| seconds * 1000.0).context(said)
     });
     figures.add(Figure {
-        what: "Answer to a scrape of /metrics beside 500 open pages".into(),
+        what: "Answer to a scrape of /metrics beside 500 event streams".into(),
         bar: Bar::Each(50.0),
         unit: Unit::Milliseconds,
         values: took.collect::<Result<Vec<f64>>>()?,
@@ -81,7 +81,7 @@ fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
         values.push(told.saturating_duration_since(served).as_secs_f64());
     }
     figures.add(Figure {
-        what: "From the first page of the new owner until its status page says so".into(),
+        what: "From the first page of the new owner until its event stream says so".into(),
         bar: Bar::Each(2.0),
         unit: Unit::Seconds,
         values,
