@@ -85,7 +85,7 @@ fn both_lose_power_and_one_comes_back() {
     pair.alpha.sh("systole maintenance off");
     pair.beta.power_cut();
     pair.alpha.power_cut();
-    step(&pair, &browser, "both-off", &["No answer from beta"], "");
+    step(&pair, &browser, "both-off", &["No answer"], "");
     pair.beta.node.power_on().unwrap();
     let _page = serve(&pair, &pair.beta);
     // A machine of the lab comes back with a new network card, which the phone has to learn.

@@ -31,8 +31,8 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
     browser.shows(&pair, &["shop runs on beta", "Seen from beta", "alpha is dead, or out of reach"]);
     assert_eq!(browser.run("return [document.title, spoken > 0].join()"), "! shop runs on beta,true");
     pair.beta.power_cut();
-    browser.shows(&pair, &["No answer from beta", "Page of alpha"]);
-    assert_eq!(browser.run("return document.title"), "? No answer from beta");
+    browser.shows(&pair, &["No answer from 192.168.1.236", "Page of alpha"]);
+    assert_eq!(browser.run("return document.title"), "? No answer from 192.168.1.236");
     assert_eq!(browser.run("return [...source.children].join()"), "http://192.168.1.1:6940/,http://192.168.1.2:6940/");
 }
 
