@@ -133,10 +133,9 @@ async fn live<W: Work>(
     let mut work = make(&begin, reporter.clone());
     let _ports = last_words::hold_ports(&begin);
     let (mut inbox, asker, known) = sit_down(&begin, reading, writing, reports, &reporter)?;
-    let noted = reporter.clone();
-    let waiting = move || {
+    let waiting = || {
         let text = "An older hands still releases its resources after its heart died; waiting for it.".into();
-        let _ = noted.send(Report::Note { level: Level::Warn, text });
+        let _ = reporter.send(Report::Note { level: Level::Warn, text });
     };
     let taken = inbox.beside(lock::take(&begin.run_dir, waiting)).await;
     let (ended, _lock) = match taken {
