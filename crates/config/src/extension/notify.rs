@@ -40,21 +40,22 @@ pub(super) fn ha_cf(
     let example = "for example: #@ notify ops@example.org https://chat.example.org/hook";
     if values.is_empty() || values.len() > RECEIVERS {
         let message = format!("`#@ notify` names 1 to {RECEIVERS} receivers");
-        found.push(page.at(Severity::Error, "missing-value", &word.span, message).label("who?").note(example));
+        found.push(page.at_masked(Severity::Error, "missing-value", &word.span, message).label("who?").note(example));
         return None;
     }
     let mut all = Vec::new();
-    for value in values {
+    for (number, value) in (1..).zip(values) {
+        // Any receiver of the line may hold a secret, so the wrong one is counted and none is shown.
+        let tell = |severity, message: String| {
+            page.at_masked(severity, "bad-value", &word.span, message).label(format!("receiver {number}"))
+        };
         match receiver(value.text.trim_end_matches([',', ';'])) {
             Ok(receiver) => {
-                let warning = |why| page.at_masked(Severity::Warning, "bad-value", &value.span, why);
-                found.extend(doubt(&receiver).map(warning));
+                found.extend(doubt(&receiver).map(|why| tell(Severity::Warning, why)));
                 all.push(receiver);
             }
             Err(why) => {
-                // The line may hold the secret of a web hook.
-                let message = format!("`#@ notify` tells nobody here: {why}");
-                found.push(page.at_masked(Severity::Error, "bad-value", &value.span, message).note(example));
+                found.push(tell(Severity::Error, format!("`#@ notify` tells nobody here: {why}")).note(example))
             }
         }
     }
@@ -162,5 +163,19 @@ mod tests {
             let said = receiver(word).ok().and_then(|read| doubt(&read));
             assert!(said.is_some_and(|said| !said.contains("secret")), "{word}");
         }
+    }
+
+    #[test]
+    fn no_diagnostic_shows_a_hook() {
+        let text = b"notify https://x/secret gotify=https://x/secret ftp://x/secret";
+        let page = Page { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
+        let word = |span: std::ops::Range<usize>| Word {
+            text: String::from_utf8_lossy(&text[span.clone()]).into(),
+            span,
+            clean: true,
+        };
+        let mut found = Vec::new();
+        assert_eq!(ha_cf(page, &word(0..6), &[7..23, 24..47, 48..62].map(word), &mut found), None);
+        assert!(found.len() == 2 && !format!("{found:?}").contains("secret"), "{found:?}");
     }
 }
