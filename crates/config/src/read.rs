@@ -245,6 +245,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         groups: groups.core,
         pings: pings.iter().map(|p| p.name.clone()).collect(),
         outside: file.outside,
+        pulse: true,
         deadping,
         digest,
     };

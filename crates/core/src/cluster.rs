@@ -102,6 +102,7 @@ impl Cluster {
             Input::Reply(Reply::Probed { group, wire }) => self.probed(group, wire),
             Input::Reply(Reply::Examined { node, pulse }) => self.examined(&node, pulse),
             Input::Reply(Reply::Outside { interface, hosts }) => self.seen_outside(interface, hosts),
+            Input::Reply(Reply::Pulse { echo }) => self.heard_pulse(echo),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::Paused { pause } => self.weigh_pause(pause),
             Input::Lapsed => self.lapsed(),
@@ -127,6 +128,7 @@ impl Cluster {
             self.settle_old();
             self.settle_groups();
         }
+        self.ask_pulse();
         self.ask_machine();
         self.look_outside();
         self.ask_the_wire();

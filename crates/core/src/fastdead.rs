@@ -61,6 +61,9 @@ pub struct Observed {
     pub worst_ms: u64,
     /// For how long of these it was watched, in seconds.
     pub for_s: u64,
+    /// The longest gap of its pulse that it survived in these days.
+    #[serde(default)]
+    pub pulse_ms: u64,
 }
 
 impl Timing {

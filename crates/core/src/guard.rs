@@ -131,7 +131,10 @@ impl Guard {
                     Pulse::Unknown => None,
                 };
                 let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
-                self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.examined = limit);
+                for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
+                    // Two signs may each have it examined. Only an answer voids what the first one found.
+                    peer.examined = peer.examined.filter(|_| *pulse != Pulse::Beats).into_iter().chain(limit).min();
+                }
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
             Input::HandsUp { found } => {

@@ -23,6 +23,7 @@ mod outbox;
 pub mod output;
 mod outside;
 mod peer;
+mod pulse;
 mod question;
 pub mod record;
 pub mod settings;
@@ -43,6 +44,7 @@ pub use names::{Generation, GroupId, LinkName, NameError, NodeName, Sequence, Uu
 pub use node::Identity;
 pub use output::{Assertion, Event, Output};
 pub use outside::{Lead, Power};
+pub use pulse::{Echo, Protocol, Pulser};
 pub use question::{Outsider, Probing, Pulse, Question, Reply, Wire};
 pub use settings::{Failback, GroupSettings, Retries, Settings};
 pub use status::{Apart, Elsewhere, FollowStatus, Named, Status, WarmStatus};

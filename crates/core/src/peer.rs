@@ -7,6 +7,7 @@ pub(crate) mod hearing;
 mod life;
 mod lives;
 mod proof;
+mod pulse;
 mod refused;
 mod retransmission;
 mod series;
@@ -20,7 +21,7 @@ pub(crate) use candidate::Candidate;
 pub(crate) use life::{Dialect, Life, Proof};
 pub(crate) use refused::{Refused, Row};
 pub(crate) use series::{ACK_EVERY, Place, Series};
-pub(crate) use silence::{Asked, Cut, Examination, Links, Sight, Silence};
+pub(crate) use silence::{Asked, Cut, Examination, Links, Pulsing, Sight, Silence, Stop};
 pub(crate) use verdict::verdict_time;
 
 use crate::beat::{Claim, ClaimState, Fitness};
@@ -81,6 +82,8 @@ pub(crate) struct Peer {
     pub(crate) candidate: Option<Candidate>,
     pub(crate) heard: Heard,
     pub(crate) links: Links,
+    #[serde(default)]
+    pub(crate) pulse: Pulsing,
     /// How long its silences were.
     pub(crate) gaps: Gaps,
     /// What came in its name and was not believed.
@@ -109,6 +112,7 @@ impl Peer {
             candidate: None,
             heard: Heard { last: None, silence: Silence::starting(now), asked: Asked::default(), examination: None },
             links: Links::unseen(links, now),
+            pulse: Pulsing::default(),
             gaps: Gaps::default(),
             refused: Refused::default(),
             deaf: None,
@@ -127,9 +131,14 @@ impl Peer {
         matches!(self.presence, Presence::Alive { .. })
     }
 
-    /// Dead because its cables said so, and not heard since.
-    pub(crate) fn is_powerless(&self) -> bool {
-        matches!(self.presence, Presence::Dead(Silent { limit: Some(Verdict::Powerless), .. }))
+    /// Dead by that verdict, and not heard since.
+    pub(crate) fn is_dead_by(&self, verdict: Verdict) -> bool {
+        matches!(self.presence, Presence::Dead(Silent { limit, .. }) if limit == Some(verdict))
+    }
+
+    /// Dead because its machine did not answer an examination.
+    pub(crate) fn is_down(&self) -> bool {
+        self.is_dead_by(Verdict::Powerless) || self.is_dead_by(Verdict::Pulseless)
     }
 
     /// By its own word, or by our verdict.
@@ -146,7 +155,7 @@ impl Peer {
     pub(crate) fn is_heard(&mut self, now: Moment) {
         let silence = Silence::starting(now);
         self.heard = Heard { last: Some(now), silence, asked: Asked::default(), examination: None };
-        self.refused.row = None;
+        (self.refused.row, self.pulse.stop) = (None, None);
         self.known_off = false;
     }
 
@@ -241,6 +250,11 @@ impl Peer {
     pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
         self.heard.silence.excuse(now, stall, long);
         self.links.excuse(now, stall, long);
+        // Nobody asked its daemon meanwhile, so everything is asked again.
+        if let Some(stop) = &mut self.pulse.stop {
+            stop.silence.excuse(now, stall, long);
+            (stop.noticed, stop.examination) = (now, Examination::Wanted);
+        }
     }
 
     /// Everything that belonged to its former life is void. `said` is our newest number.

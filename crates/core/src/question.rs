@@ -1,7 +1,8 @@
 //! What the core has hands ask on the network, and the replies.
 //! Not here: asking (systole, hands), when to ask (peer/signs.rs, group/probing.rs, node/outlook.rs).
 
-use crate::names::{GroupId, NodeName};
+use crate::names::{GroupId, LinkName, NodeName};
+use crate::pulse::Echo;
 use serde::{Deserialize, Serialize};
 
 /// A question to other machines. Each has its [`Reply`].
@@ -13,6 +14,8 @@ pub enum Question {
     Examine { node: NodeName, span_ms: u64 },
     /// Which machines outside the cluster answer on these interfaces? Asked in rounds, until the next such question.
     LookOutside { interfaces: Vec<String> },
+    /// Does the kernel of this node answer on these links? Asked until the next such question. Only changes are replied.
+    Pulse { node: NodeName, links: Vec<LinkName> },
 }
 
 /// What came of a [`Question`].
@@ -21,6 +24,7 @@ pub enum Reply {
     Probed { group: GroupId, wire: Wire },
     Examined { node: NodeName, pulse: Pulse },
     Outside { interface: String, hosts: Vec<Outsider> },
+    Pulse { echo: Echo },
 }
 
 /// Whether the wire is asked before a group is taken because of silence.

@@ -25,6 +25,9 @@ pub struct Settings {
     /// While the two nodes miss each other on one network, others there are asked whom they still see (`#@ outside`).
     #[serde(default)]
     pub outside: bool,
+    /// The pulse of a holder is taken. False in recordings of versions that had none.
+    #[serde(default)]
+    pub pulse: bool,
     /// `deadping`: one that has not answered for this long is dead.
     pub deadping: Duration,
     /// Digest of everything that must be equal on all nodes.

@@ -6,6 +6,7 @@ use crate::job::Warmth;
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, LinkName, NodeName};
 use crate::outside::{Lead, Power};
+use crate::pulse::Protocol;
 use serde::{Deserialize, Serialize};
 
 /// What one node knows, each fact with its age where it has one. Ages are in milliseconds.
@@ -86,6 +87,20 @@ pub struct SilenceStatus {
     pub worst_stall_ms: u64,
     /// What `deadtime` should rather be, when it is far off what was observed.
     pub better_deadtime_ms: Option<u64>,
+    /// Nothing where this node does not take its pulse.
+    #[serde(default)]
+    pub pulse: Option<PulseStatus>,
+}
+
+/// The pulse of a peer's machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PulseStatus {
+    /// How its kernel answers; nothing if it does not.
+    pub answers: Option<Protocol>,
+    /// It is dead this long after its last answer; nothing if that is not before deadtime.
+    pub verdict_ms: Option<u64>,
+    /// The longest gap that it survived in the last seven days; 0 without one.
+    pub worst_gap_ms: u64,
 }
 
 /// Whether the verdict on a silent peer comes before deadtime.
@@ -96,6 +111,8 @@ pub enum Verdict {
     Early,
     /// It does: a cable to that machine went dead, and nothing of it answers.
     Powerless,
+    /// It does: the pulse of that machine stopped, and nothing of it answers.
+    Pulseless,
     /// `#@ fastdead off`.
     Off,
     /// The peer is gone, or there are more than two nodes.

@@ -57,6 +57,7 @@ const STEPS: &[(Place, &str, Step)] = &[
     (Place::Tutorial, "2. The browser at 192.168.1.236 shows the master's name", steps::page),
     (Place::Tutorial, "2. Unplug the RJ45 of the master, reload: the slave's name has appeared", steps::cable),
     (Place::Power, "The mains plug of the master is pulled, and it comes back", steps::power),
+    (Place::Power, "The same without the null-modem, as on virtual machines", steps::pulse),
     (Place::Kill, "The daemon of the master is killed (kill -9)", steps::kill),
     (Place::Kill, "All processes of Apache on the master are killed (kill -9)", services::killed),
     (Place::Hang, "Apache on the master hangs (kill -STOP)", services::hung),

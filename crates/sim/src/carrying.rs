@@ -67,6 +67,7 @@ impl World {
             Output::Question(Question::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
             Output::Question(Question::Examine { node, span_ms }) => self.begin_examination(index, &node, span_ms),
             Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
+            Output::Question(Question::Pulse { links, .. }) => self.begin_pulse(index, &links),
             Output::Tell(Event::AssertionFailed { rule, what }) => {
                 self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
             }
@@ -75,7 +76,11 @@ impl World {
                 self.judge_event(index, &event);
             }
             Output::Answer { id, answer } => self.judge_answer(index, id, &answer),
-            Output::SleepUntil(_) | Output::RememberGaps { .. } => {}
+            Output::SleepUntil(_) => {}
+            Output::RememberGaps { observed, .. } => {
+                let known = &mut self.oracle.watches[index].pulse_gap_ms;
+                *known = observed.pulse_ms.max(*known);
+            }
             Output::RememberPause { pause } => self.keep_pause(index, pause),
             Output::Remember { generation } => self.begin_keeping(index, Kept::Own(generation)),
             Output::RememberPeer { node, generation, sequence, unstopped } => {

@@ -34,6 +34,7 @@ pub const KEPT: &[(u64, &str)] = &[
     (2052, "as 1100"),
     (2112, "of a frame that was doubted at first only one of its links was seen"),
     (2163, "the judge: after a number forged far ahead a link seemed to bring nothing any more"),
+    (2175, "a pulse counted a moment after all cables of the taker had been out"),
     (2176, "a recording from before the start of its hearer brought a link up once its sender was there"),
     (2238, "the guard: a forged life hid the true new one"),
     (2520, "a holder that did not run counted that time as time for which it had seen the home"),

@@ -27,6 +27,7 @@ mod outside;
 mod parcel;
 mod passing;
 pub mod plan;
+mod pulse;
 mod queue;
 pub mod random;
 mod reader;

@@ -275,7 +275,9 @@ fn moment(random: &mut Random, plan: &Plan, fault: Fault, (node, other, group): 
         Fault::Pause => Act::Pause { node, ms: 50 + random.below(30_000) },
         Fault::PauseAll => Act::PauseAll { ms: 50 + random.below(30_000) },
         Fault::Freeze | Fault::Suspend => {
-            Act::Freeze { node, ms: 50 + random.below(60_000), told: fault == Fault::Suspend }
+            // Half of them are spread over all orders of magnitude, down to those that a pulse just notices.
+            let drawn = random.below(60_000);
+            Act::Freeze { node, ms: 50 + (drawn >> (drawn % 16).saturating_sub(7)), told: fault == Fault::Suspend }
         }
         Fault::PowerCut => Act::PowerCut { node, back_ms: Some(1000 + random.below(59_000)) },
         Fault::StateLost => Act::Harm { node, harm: Harm::Lost },

@@ -27,6 +27,7 @@ pub(crate) struct View {
     pub(crate) shut: Vec<u32>,
     /// The interfaces on which hands asks who is there, and which such word it was.
     pub(crate) looks: (Vec<String>, u64),
+    pub(crate) pulse: Option<crate::pulse::Taking>,
 }
 
 impl World {
@@ -117,13 +118,16 @@ impl World {
         self.push(self.now + span_ms * MS, happening);
     }
 
+    /// Do both machines run, and do frames pass both ways on that link?
+    pub(crate) fn kernels_meet(&mut self, index: usize, other: usize, link: usize) -> bool {
+        let both = self.is_reached(index, link) && self.is_reached(other, link);
+        both && self.wire(index, other, link).cut == 0 && self.wire(other, index, link).cut == 0
+    }
+
     fn is_there(&mut self, index: usize, other: usize, span_ms: u64) -> bool {
         let lans = (0..self.links.len()).filter(|link| self.links[*link].1 == Medium::Lan).collect::<Vec<_>>();
-        let reached = |world: &mut World, link: usize| {
-            let both = world.is_reached(index, link) && world.is_reached(other, link);
-            both && world.wire(index, other, link).cut == 0 && world.wire(other, index, link).cut == 0
-        };
-        lans.into_iter().any(|link| reached(self, link)) && self.answered_within(span_ms * MS, QUESTIONS)
+        lans.into_iter().any(|link| self.kernels_meet(index, other, link))
+            && self.answered_within(span_ms * MS, QUESTIONS)
     }
 
     pub(crate) fn end_examination(&mut self, index: usize, other: usize, answered: bool) {

@@ -24,6 +24,7 @@ impl World {
         let end = self.now + span;
         let mut at_once = 0;
         self.quiet = false;
+        self.stir_pulses();
         while let Some(next) = self.next_moment().filter(|at| *at <= end) {
             at_once = if next > self.now { 0 } else { at_once + 1 };
             if at_once > AT_ONCE_MAX {
@@ -61,6 +62,7 @@ impl World {
 
     /// The judge looks at the truth.
     pub(crate) fn look(&mut self) -> Result<(), Violation> {
+        self.stir_pulses();
         self.note_standing();
         if !self.judged {
             return Ok(());
@@ -137,7 +139,7 @@ impl World {
     }
 
     fn carry(&mut self, happening: Happening) {
-        self.quiet &= matches!(happening, Happening::Arrive { .. });
+        self.quiet &= matches!(happening, Happening::Arrive { .. } | Happening::Pulse { .. });
         if let Some(until) = self.held_up(&happening) {
             return self.push(until, happening);
         }
@@ -145,6 +147,7 @@ impl World {
             Happening::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
             Happening::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
             Happening::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
+            Happening::Pulse { node } => self.take_pulse(node),
             Happening::Asks(round) => self.go_on_asking(round),
             Happening::Examined { node, hands_life, other, answered } if self.nodes[node].hands_life == hands_life => {
                 self.end_examination(node, other, answered);
@@ -174,6 +177,7 @@ impl World {
         | Happening::HandsReady { node, .. }
         | Happening::Asks(Round { node, .. })
         | Happening::Examined { node, .. }
+        | Happening::Pulse { node }
         | Happening::Looks { node, .. }
         | Happening::Page { node, .. }
         | Happening::Released { node, .. }

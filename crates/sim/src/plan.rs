@@ -33,6 +33,8 @@ pub struct Plan {
     pub bound: bool,
     /// There are other machines on the first network than its router.
     pub neighbours: bool,
+    /// No firewall keeps the machines from answering ICMP echo.
+    pub icmp: bool,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
     /// The longest silence of a week, in milliseconds, as hands tells it at each start; nothing where no day was observed.
@@ -57,6 +59,7 @@ impl Plan {
             groups: groups.to_vec(),
             pings: vec![],
             outside: true,
+            pulse: true,
             deadping: timing.deadtime(),
             digest: 7,
         });
@@ -69,6 +72,7 @@ impl Plan {
             direct: false,
             bound: false,
             neighbours: true,
+            icmp: true,
             clock_errors: vec![0; names.len()],
             worst_gap_ms: None,
         }
@@ -119,6 +123,8 @@ impl Plan {
         // In the first half of these the cables tell nothing, and nobody is there beside the router.
         (plan.null_modem, plan.direct) = ((chance / 240) % 4 < 3, (chance / 960).is_multiple_of(2));
         plan.neighbours = (chance / 1920) % 4 < 3;
+        plan.icmp = !chance.is_multiple_of(7);
+        plan.settings.iter_mut().for_each(|settings| settings.pulse = chance % 11 > 1);
         plan.bound = (chance / 7680) % 4 == 3;
         // One node was forgotten when the files were changed.
         if random.chance(80)

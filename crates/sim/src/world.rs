@@ -83,6 +83,10 @@ pub(crate) enum Happening {
         hands_life: u64,
         id: u64,
     },
+    /// Hands asks for the pulse, or has the answer.
+    Pulse {
+        node: usize,
+    },
     Turn {
         id: u64,
     },

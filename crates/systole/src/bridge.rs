@@ -9,8 +9,8 @@ use systole_config::{Configuration, LogTarget, Protection};
 use systole_core::observer::Periods;
 use systole_core::record::Entry;
 use systole_core::{
-    Answer, AskId, Body, Condition, Decision, Event, Generation, GroupId, Input, Job, Message, NodeName, Observed,
-    Pause, Sequence, Uuid,
+    Answer, AskId, Body, Condition, Decision, Event, Generation, GroupId, Input, Job, LinkName, Message, NodeName,
+    Observed, Pause, Sequence, Uuid,
 };
 
 /// No line is longer: a status of a full cluster with a thousand groups stays well below.
@@ -36,6 +36,11 @@ pub enum ToHands {
         interfaces: Vec<String>,
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
+    },
+    /// Take the pulse of the machine with these addresses, until this is said again; `Reply::Pulse` comes back at each change.
+    Pulse {
+        links: Vec<LinkName>,
+        addresses: Vec<IpAddr>,
     },
     /// A fact for logs and history; `at_ms` is wall-clock milliseconds since 1970.
     Tell {

@@ -6,9 +6,9 @@ use super::watch::Watch;
 use arbitrary::{Result, Unstructured};
 use systole_core::message::Hold;
 use systole_core::{
-    Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Fitness, Generation, GroupId, Hears, Input, JobId,
-    Lead, LinkName, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power, Pulse, Refusal,
-    Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
+    Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
+    JobId, Lead, LinkName, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power, Protocol,
+    Pulse, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
 };
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
@@ -55,7 +55,8 @@ pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Resu
 
 /// What cables and neighbours say.
 fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
-    Ok(match bytes.int_in_range(0..=2)? {
+    Ok(match bytes.int_in_range(0..=3)? {
+        3 => Input::Reply(Reply::Pulse { echo: *bytes.choose(&[Echo::Missing, Echo::Answers(Protocol::Icmp)])? }),
         0 => Input::Power { link: link(bytes)?, power: *bytes.choose(&[Power::On, Power::Lost, Power::Unreported])? },
         1 => {
             let none = Pulse::None { witnessed: bytes.arbitrary()? };

@@ -86,6 +86,7 @@ fn settings(
         groups,
         pings: PINGS.iter().take(pings).map(|ping| name(ping)).collect(),
         outside: true,
+        pulse: true,
         deadping: deadtime,
         digest: 0x1234_5678,
     }

@@ -63,7 +63,7 @@ pub const EXTENSIONS: &[Extension] = &[
         "fastdead",
         &["off", "auto"],
         "#@ fastdead auto",
-        "a dead node may count as dead before `deadtime` where a cable to it went dead and nothing of it answers, where its machine has lost the service addresses, or where a quiet week says that this is safe; `off`: never; a time: no sooner than that",
+        "a dead node may count as dead before `deadtime` where its pulse stopped or a cable to it went dead and nothing of it answers, where its machine has lost the service addresses, or where a quiet week says that this is safe; `off`: never; a time: no sooner than that",
     ),
     ha_cf(
         "outside",

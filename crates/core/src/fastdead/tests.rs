@@ -14,7 +14,7 @@ fn timing(keepalive: u64, deadtime: u64) -> Timing {
 }
 
 fn worst(worst_ms: u64) -> Observed {
-    Observed { worst_ms, for_s: LEARNT_S }
+    Observed { worst_ms, for_s: LEARNT_S, pulse_ms: 0 }
 }
 
 #[test]
@@ -45,7 +45,7 @@ fn twice_the_worst_stall_is_survived_and_never_more_than_deadtime_is_waited() {
 
 #[test]
 fn nothing_is_early_before_a_day_was_observed_or_where_it_is_not_wanted() {
-    let day = Observed { worst_ms: 210, for_s: LEARNT_S - 1 };
+    let day = Observed { worst_ms: 210, for_s: LEARNT_S - 1, pulse_ms: 0 };
     assert_eq!(timing(200, 10_000).early_verdict(day, 0.0), None);
     assert_eq!(timing(200, 10_000).early_verdict(Observed::default(), 0.0), None);
     assert_eq!(timing(200, 10_000).with_fastdead(FastDead::Off).early_verdict(worst(210), 0.0), None);

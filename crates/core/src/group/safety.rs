@@ -15,6 +15,7 @@ use crate::input::Refusal;
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::peer::{Dialect, Peer, Presence};
 use crate::question::{Known, Probing, Wire};
+use crate::status::Verdict;
 use crate::time::Moment;
 use std::time::Duration;
 
@@ -166,12 +167,12 @@ impl Case<'_> {
         }
         // Silence heard through no medium is none. A peer may have come back while this node was cut off. Unless the wire
         // is asked, nobody would tell us. After an examination it is known that this node was not cut off.
-        let tells = cluster.shows_no_power(peer);
+        let tells = cluster.is_shown_down(peer);
         let long = if tells { Duration::ZERO } else { cluster.deadtime() };
         if !cluster.media.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
             return Err(Doubt::Isolated { silent: name() });
         }
-        let whole = if peer.is_powerless() { cluster.deadtime() } else { Duration::ZERO };
+        let whole = if peer.is_down() { cluster.deadtime() } else { Duration::ZERO };
         let waits = peer.heard.silence.reaches(whole).max(cluster.media.awaited_since + cluster.patience());
         if !tells && !cluster.clock.due(waits) {
             return Err(Doubt::JustReconnected { silent: name() });
@@ -197,12 +198,13 @@ impl Case<'_> {
             Known::Said(Wire::Silent) => Asked::Silent,
             Known::Said(Wire::Useless { .. }) | Known::Unasked => Asked::Nothing,
         };
-        let cut = peer.links.cut.as_ref().filter(|_| self.cluster.shows_no_power(peer));
+        let down = self.cluster.is_shown_down(peer);
+        let cut = peer.links.cut.as_ref().filter(|_| down && peer.is_dead_by(Verdict::Powerless));
         if cut.is_none() && !self.group.is_ordered_here() {
             self.examine_stay(peer, wire)?;
         }
         match unread {
-            None if cut.is_some() && self.waits_for_silence(peer) => Err(Doubt::TakenOnce { silent }),
+            None if down && self.waits_for_silence(peer) => Err(Doubt::TakenOnce { silent }),
             None => Ok(match cut {
                 Some(cut) => Ground::PowerCut { dead: silent, cable: cut.link.clone() },
                 None => Ground::TwoNodeRule { silent, wire },
@@ -230,7 +232,7 @@ impl Case<'_> {
         if knew || wire == Asked::Silent { Ok(()) } else { Err(Doubt::MayHaveStayed { silent: silent() }) }
     }
 
-    /// Two machines with one disk destroy what is on it, so no cable is believed there before the silence says the same.
+    /// Two machines with one disk destroy what is on it, so no cable and no pulse is believed there before the silence says the same.
     fn waits_for_silence(&self, peer: &Peer) -> bool {
         let cluster = self.cluster;
         self.group.settings.once && !cluster.clock.due(peer.heard.silence.reaches(cluster.deadtime()))

@@ -45,10 +45,11 @@ impl Cluster {
 
     /// Until when a group that has just lost its carrier waits for an answer. While another medium works that costs its
     /// clients time, so not long; else nobody hears us, and it is down before anybody may take us for dead.
-    fn answer_awaited(&self) -> Moment {
+    fn answer_awaited(&self, index: usize) -> Moment {
         let timing = self.settings.timing;
         let mut links = self.peers.values().flat_map(|p| p.links.sights.iter());
         let respite = timing.deadtime().saturating_sub(timing.keepalive()) * 3 / 4;
+        let respite = self.pulse_respite(&self.groups[index]).map_or(respite, |short| short.min(respite));
         self.clock.now
             + if links.any(|(link, sight)| sight.up && self.media.works(link)) { HURRY.min(respite) } else { respite }
     }
@@ -122,7 +123,7 @@ impl Cluster {
             return false;
         }
         let fitness = self.fitness(index);
-        let starting = || Uncabled { said: None, until: self.answer_awaited() };
+        let starting = || Uncabled { said: None, until: self.answer_awaited(index) };
         let before = self.groups[index].hold().and_then(|hold| hold.uncabled);
         let uncabled = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
         if let Some(hold) = self.groups[index].hold_mut() {

@@ -39,6 +39,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         }],
         pings: vec![],
         outside: false,
+        pulse: false,
         deadping: ms(10_000),
         digest: 7,
     };

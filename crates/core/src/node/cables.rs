@@ -49,6 +49,9 @@ impl Cluster {
         let before = self.media.carriers.insert(interface.clone(), carrier);
         if before != Some(carrier) && (before.is_some() || !carrier) {
             if carrier {
+                if self.media.connected_since.is_none() {
+                    self.media.isolated_until = Some(self.clock.now);
+                }
                 self.media.reconnect(self.clock.now, self.deadtime());
             } else {
                 self.suspect_behind(&LinkName(interface.as_str().into()));

@@ -25,6 +25,9 @@ pub(crate) struct Media {
     pub(crate) connected_since: Option<Moment>,
     /// When a medium was opened last, or got its carrier back, or the signal of the other machine.
     pub(crate) reconnected: Moment,
+    /// When a carrier last came back while no medium worked.
+    #[serde(default)]
+    pub(crate) isolated_until: Option<Moment>,
     /// Since when this node waits for peers that the medium may bring back.
     #[serde(default)]
     pub(crate) awaited_since: Moment,
@@ -81,6 +84,7 @@ impl Media {
             carriers: Table::new(),
             connected_since: None,
             reconnected: now,
+            isolated_until: None,
             awaited_since: now,
             outside: Outside::default(),
             strangers: BTreeSet::new(),

@@ -97,6 +97,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
         near_misses: peer.gaps.near_misses,
         own_stalls: cluster.clock.stalls.count,
         worst_stall_ms: ms(cluster.clock.stalls.longest),
+        pulse: cluster.pulse_status(peer),
         better_deadtime_ms: timing.better_deadtime(observed).map(ms),
     }
 }

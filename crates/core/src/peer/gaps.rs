@@ -21,6 +21,9 @@ pub(crate) struct Gaps {
     /// Not yet in there: the worst since it came, and since the last report.
     since: Duration,
     unreported: Duration,
+    /// The same two for its pulse, in milliseconds.
+    #[serde(default)]
+    pulse: (u64, u64),
     /// How long the peer was watched since the last report.
     watched: Duration,
     reported: Moment,
@@ -46,16 +49,20 @@ impl Gaps {
         self.loss -= self.loss.div_ceil(LOSS_OVER).min(self.loss);
     }
 
+    pub(crate) fn note_pulse(&mut self, gap: Duration) {
+        self.pulse = (self.pulse.0.max(ms(gap)), self.pulse.1.max(ms(gap)));
+    }
+
     /// What hands has of the last seven days.
     pub(crate) fn remember(&mut self, observed: Observed) {
         self.remembered = observed;
-        self.since = self.unreported;
+        (self.since, self.pulse.0) = (self.unreported, self.pulse.1);
     }
 
     /// The worst of seven days.
     pub(crate) fn observed(&self) -> Observed {
-        let since_ms = ms(self.since);
-        Observed { worst_ms: self.remembered.worst_ms.max(since_ms), ..self.remembered }
+        let Observed { worst_ms, for_s, pulse_ms } = self.remembered;
+        Observed { worst_ms: worst_ms.max(ms(self.since)), for_s, pulse_ms: pulse_ms.max(self.pulse.0) }
     }
 
     /// Of every frame and its answer so large a share may be lost: what was seen and half as much again, for a rare loss
@@ -69,14 +76,15 @@ impl Gaps {
     pub(crate) fn report(&mut self, now: Moment) -> Option<Observed> {
         let worst_ms = ms(self.unreported);
         let ago = now.since(self.reported);
-        let news = worst_ms > self.remembered.worst_ms && ago >= REPORT_PAUSE;
+        let news =
+            (worst_ms > self.remembered.worst_ms || self.pulse.1 > self.remembered.pulse_ms) && ago >= REPORT_PAUSE;
         if self.watched.is_zero() || !(news || ago >= REPORT_EVERY) {
             return None;
         }
         let for_s = self.watched.as_secs();
         self.watched -= Duration::from_secs(for_s);
         (self.reported, self.unreported) = (now, Duration::ZERO);
-        Some(Observed { worst_ms, for_s })
+        Some(Observed { worst_ms, for_s, pulse_ms: std::mem::take(&mut self.pulse.1) })
     }
 }
 

@@ -52,6 +52,7 @@ impl Cluster {
                 let from = message.from.clone();
                 let number = message.sequence.unwrap_or_default();
                 let waited = self.peers.get_mut(&from).and_then(|peer| peer.drop_candidate(number));
+                self.learn_pulse_gap(link, &message);
                 self.accept(message);
                 self.catch_up(&from, waited);
             }

@@ -3,6 +3,7 @@
 //! | sign | what was seen | asked first | counts |
 //! | --- | --- | --- | --- |
 //! | `Cable` | the signal of a null-modem or a direct cable fell | daemon, machine, a witness | 0.2 s later; without a witness after three beats |
+//! | `Pulse` | its kernel stopped answering | daemon, machine, a witness | 0.2 s after twice the longest gap of a week |
 //! | `ClosedPort` | its kernel refuses our beats | daemon, three times | 0.1 s after a missed beat |
 //! | `Expiry` | the lifetime of its addresses is over | machine, which must answer | 0.2 s later |
 //! | `LongSilence` | two independent media are silent | daemon | after twice the longest stall of a week |
@@ -13,6 +14,7 @@ use crate::cluster::Cluster;
 use crate::fastdead::{EXAMINED, LEARNT_S};
 use crate::names::LinkName;
 use crate::peer::{Cut, Dialect, Examination, Peer, Sight, Silence};
+use crate::pulse::Protocol;
 use crate::question::Pulse;
 use crate::status::Verdict;
 use crate::time::Moment;
@@ -32,6 +34,7 @@ const SLOWER: Duration = Duration::from_millis(400);
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Sign {
     Cable,
+    Pulse,
     ClosedPort,
     Expiry,
     LongSilence,
@@ -55,12 +58,13 @@ const NOTHING: Reading =
 
 impl Sign {
     /// The first one that names a silence decides.
-    pub(super) const ALL: [Sign; 4] = [Sign::Cable, Sign::ClosedPort, Sign::Expiry, Sign::LongSilence];
+    pub(super) const ALL: [Sign; 5] = [Sign::Cable, Sign::Pulse, Sign::ClosedPort, Sign::Expiry, Sign::LongSilence];
 
     /// `floor`: the least silence that `#@ fastdead` asks for.
     pub(super) fn read(self, cluster: &Cluster, peer: &Peer, floor: Duration) -> Reading {
         let reading = match self {
             Sign::Cable => cable(cluster, peer),
+            Sign::Pulse => pulse(cluster, peer, floor),
             Sign::ClosedPort => closed_port(cluster, peer),
             Sign::Expiry => expiry(cluster, peer, floor),
             Sign::LongSilence => Some(Reading { dead_after: long_silence(cluster, peer), ..NOTHING }),
@@ -71,6 +75,7 @@ impl Sign {
     pub(super) fn verdict(self) -> Verdict {
         match self {
             Sign::Cable => Verdict::Powerless,
+            Sign::Pulse => Verdict::Pulseless,
             Sign::ClosedPort | Sign::Expiry | Sign::LongSilence => Verdict::Early,
         }
     }
@@ -79,6 +84,7 @@ impl Sign {
     pub(super) fn examination(self, peer: &mut Peer) -> Option<&mut Examination> {
         match self {
             Sign::Cable => peer.links.cut.as_mut().map(|cut| &mut cut.examination),
+            Sign::Pulse => peer.pulse.stop.as_mut().map(|stop| &mut stop.examination),
             Sign::Expiry => Some(peer.heard.examination.get_or_insert(Examination::Wanted)),
             Sign::ClosedPort | Sign::LongSilence => None,
         }
@@ -104,6 +110,30 @@ fn cable(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
             Reading { dead_after: Ok(examined.max(timing.unwitnessed_verdict())), ..suspected }
         }
         Examination::Over(Pulse::Beats | Pulse::Unknown) => suspected,
+    })
+}
+
+/// A kernel answers whatever its programs do. One that stops has no power, is paused, or is out of reach (decision 34).
+fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
+    let stop = peer.pulse.stop.filter(|stop| stop.over.is_none())?;
+    let suspected = Reading { ask_daemon: Some(stop.noticed), ..NOTHING };
+    let end = stop.silence.reaches(peer.pulse_limit(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
+    // A link of ours that came back since may be what was missing. After all were out, the switch gets a deadtime to settle.
+    let steady = peer.heard.last.is_some_and(|heard| heard > cluster.media.reconnected)
+        && cluster.media.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cluster.deadtime());
+    // Until its examination begins it leaves the wire to the other signs, which may be quicker.
+    let begin = end - EXAMINED;
+    let sooner = end < peer.heard.silence.reaches(cluster.deadtime());
+    if !steady || !sooner || !can_examine(cluster, peer, stop.noticed) || !cluster.clock.due(begin) {
+        return Some(suspected);
+    }
+    let asking = Reading { ask_machine: Some(begin), ask_wire: Some(begin), ..suspected };
+    Some(match stop.examination {
+        Examination::Wanted | Examination::Running => asking,
+        Examination::Over(found) if found == (Pulse::None { witnessed: true }) => {
+            Reading { dead_after: Ok(peer.heard.silence.lasting(end)), ..asking }
+        }
+        Examination::Over(_) => suspected,
     })
 }
 
@@ -157,6 +187,18 @@ fn long_silence(cluster: &Cluster, peer: &Peer) -> Result<Duration, Verdict> {
 }
 
 impl Peer {
+    /// How long its pulse must be missing, the examination included.
+    pub(super) fn pulse_limit(&self, protocol: Protocol, floor: Duration) -> Duration {
+        let longest = Duration::from_millis(self.gaps.observed().pulse_ms).max(protocol.pace().period);
+        floor.max(longest * 2 + EXAMINED)
+    }
+
+    /// How long its daemon gets to answer. A serial line has three frames to carry: a beat of ours, the question, the answer.
+    pub(super) fn answer_time(&self) -> Duration {
+        let lines = self.links.sights.iter().filter(|(link, sight)| sight.up && is_line(link));
+        lines.map(|(_, sight)| SLOWER.max(sight.lag * 3)).fold(EXAMINED, Duration::max)
+    }
+
     /// The cable that went dead since it was heard last.
     pub(super) fn cut(&self) -> Option<&Cut> {
         self.links.cut.as_ref().filter(|cut| self.heard.last.is_some_and(|heard| cut.at + ON_ITS_WAY > heard))
@@ -185,6 +227,6 @@ impl Cluster {
 }
 
 /// Serial ports are named by paths.
-fn is_line(link: &LinkName) -> bool {
+pub(super) fn is_line(link: &LinkName) -> bool {
     link.0.starts_with('/')
 }

@@ -3,6 +3,7 @@
 
 use crate::clock::Clock;
 use crate::names::{LinkName, Sequence};
+use crate::pulse::Protocol;
 use crate::question::Pulse;
 use crate::table::Table;
 use crate::time::Moment;
@@ -75,6 +76,12 @@ pub(crate) struct Sight {
     pub(crate) silence: Silence,
     /// When its machine last said there that nobody listens.
     pub(crate) refused: Option<Moment>,
+    /// How far it was behind the fastest link, when that was last measured.
+    #[serde(default)]
+    pub(crate) lag: Duration,
+    /// A number that another link has brought and this one has not, and when.
+    #[serde(default)]
+    awaited: Option<(Sequence, Moment)>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -86,8 +93,9 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn unseen(links: &[LinkName], now: Moment) -> Links {
-        let silence = Silence::starting(now);
-        let sight = Sight { up: false, last: None, up_since: None, newest: None, silence, refused: None };
+        let (silence, lag) = (Silence::starting(now), Duration::ZERO);
+        let sight =
+            Sight { up: false, last: None, up_since: None, newest: None, silence, refused: None, lag, awaited: None };
         Links { sights: links.iter().map(|link| (link.clone(), sight.clone())).collect(), cut: None }
     }
 
@@ -102,12 +110,19 @@ impl Links {
         sight.last = Some(now);
         sight.silence = Silence::starting(now);
         sight.up_since = sight.up_since.filter(|_| sight.up).or(Some(now));
-        !std::mem::replace(&mut sight.up, true)
+        if let Some((_, since)) = sight.awaited.take_if(|(awaited, _)| Some(*awaited) <= number) {
+            sight.lag = now.since(since);
+        }
+        let comes_up = !std::mem::replace(&mut sight.up, true);
+        for behind in self.sights.values_mut().filter(|other| other.newest < number) {
+            behind.awaited = behind.awaited.or(number.zip(Some(now)));
+        }
+        comes_up
     }
 
     /// Another life counts from anywhere.
     pub(crate) fn forget_numbers(&mut self) {
-        self.sights.values_mut().for_each(|sight| sight.newest = None);
+        self.sights.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
     }
 
     /// Those that have been silent for `span` and were up; they are down afterwards.
@@ -147,4 +162,27 @@ pub(crate) enum Examination {
     Wanted,
     Running,
     Over(Pulse),
+}
+
+/// The pulse of a peer's machine.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Pulsing {
+    /// Where hands takes it; empty while it does not.
+    pub(crate) links: Vec<LinkName>,
+    /// How the machine answers; nothing while it does not.
+    pub(crate) answers: Option<Protocol>,
+    /// It stopped after the peer was heard last.
+    pub(crate) stop: Option<Stop>,
+}
+
+/// A pulse stopped.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Stop {
+    pub(crate) protocol: Protocol,
+    /// Since its last answer.
+    pub(crate) silence: Silence,
+    pub(crate) noticed: Moment,
+    pub(crate) examination: Examination,
+    /// When the machine answered again.
+    pub(crate) over: Option<Moment>,
 }

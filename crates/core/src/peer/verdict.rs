@@ -47,8 +47,8 @@ impl Cluster {
         self.peers.values_mut().next().filter(|_| self.settings.is_pair())
     }
 
-    /// What each sign says of a peer, or why no sign counts.
-    fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (Sign, Reading)>, Verdict> {
+    /// The least silence before a sign counts against a peer, or why none counts.
+    pub(super) fn sign_floor(&self, peer: &Peer) -> Result<Duration, Verdict> {
         let floor = self.settings.timing.fastdead().floor().ok_or(Verdict::Off)?;
         if !self.settings.is_pair() || !peer.is_alive() {
             return Err(Verdict::NoUse);
@@ -56,6 +56,12 @@ impl Cluster {
         if peer.away.is_some() {
             return Err(Verdict::Restarting);
         }
+        Ok(floor)
+    }
+
+    /// What each sign says of a peer.
+    fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (Sign, Reading)>, Verdict> {
+        let floor = self.sign_floor(peer)?;
         Ok(Sign::ALL.into_iter().map(move |sign| (sign, sign.read(self, peer, floor))))
     }
 
@@ -143,6 +149,9 @@ impl Cluster {
 
     pub(crate) fn examined(&mut self, node: &NodeName, pulse: Pulse) {
         let Some(peer) = self.peers.get_mut(node) else { return };
+        if let Some(stop) = peer.pulse.stop.as_mut().filter(|_| pulse == Pulse::Beats) {
+            stop.over.get_or_insert(self.clock.now);
+        }
         for sign in Sign::ALL {
             if let Some(examination @ Examination::Running) = sign.examination(peer) {
                 *examination = Examination::Over(pulse);
@@ -183,10 +192,10 @@ impl Cluster {
         }
     }
 
-    /// Is it gone because a cable said so, and does that still tell? Once any link of this node has come back, the cable may just
-    /// have been out as well, and only the whole silence counts.
-    pub(crate) fn shows_no_power(&self, peer: &Peer) -> bool {
-        peer.is_powerless() && peer.heard.last.is_some_and(|at| at > self.media.reconnected)
+    /// Did an examination find its machine down, and does that still hold? Once a link of this node has come back, a cable may
+    /// have been out, and only the whole silence counts.
+    pub(crate) fn is_shown_down(&self, peer: &Peer) -> bool {
+        peer.is_down() && peer.heard.last.is_some_and(|at| at > self.media.reconnected)
     }
 }
 

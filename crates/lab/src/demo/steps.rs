@@ -15,7 +15,7 @@ const SWIFT: Duration = Duration::from_millis(500);
 pub(super) const NOTHING: Duration = Duration::from_millis(250);
 /// A node that went silent: its deadtime, and the takeover.
 pub(super) const SILENT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
-/// A power cut that a cable reports: 0.2 s of questions, and a cold Apache.
+/// A power cut that a cable or the pulse reports: up to 0.7 s of questions, and a cold Apache.
 const TOLD: Duration = Duration::from_secs(1);
 /// Cold start: from the moment both have heard each other.
 const COLD: Duration = Duration::from_secs(2);
@@ -124,6 +124,20 @@ pub fn power(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.alpha.node.power_on()?;
     pair.alpha.start()?;
     to_master(pair, report, on, "return of the master with failback")
+}
+
+pub fn pulse(pair: &mut Pair, report: &mut Report) -> Result<()> {
+    pair.home(report)?;
+    pair.cable.cut();
+    pair.steady(report, pair.alpha.name(), 200)?;
+    let line = report.wait(pair.stop(), "the slave to take the pulse of the master", PATIENCE, || {
+        let status = pair.beta.node.run(&["systole", "status"])?.out;
+        Ok(status.lines().find(|line| line.contains("pulse by")).map(|line| line.trim().to_owned()))
+    })?;
+    report.say("  The slave pings the master five times a second. A kernel answers however busy its programs are:");
+    report.quote(&line);
+    let cut = pair.alpha.node.power_cut()?;
+    to_slave(pair, report, cut, "power cut of the master, no null-modem", TOLD)
 }
 
 pub fn kill(pair: &mut Pair, report: &mut Report) -> Result<()> {

@@ -22,9 +22,10 @@ impl World {
     pub(crate) fn tell_gaps(&mut self, index: usize) {
         let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].old) else { return };
         self.oracle.watches[index].known_gap_ms = Some(worst_ms);
+        let pulse_ms = self.oracle.watches[index].pulse_gap_ms;
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             let node = self.nodes[other].name.clone();
-            self.input(index, Input::Gaps { node, observed: Observed { worst_ms, for_s: 3 * DAY_S } });
+            self.input(index, Input::Gaps { node, observed: Observed { worst_ms, for_s: 3 * DAY_S, pulse_ms } });
         }
     }
 

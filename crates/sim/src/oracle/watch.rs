@@ -67,6 +67,8 @@ pub(crate) struct Watch {
     pub(super) brought: BTreeMap<(usize, usize), u64>,
     /// What it knows of a week of the other node's silences, in milliseconds.
     pub(super) known_gap_ms: Option<u64>,
+    /// The longest gap of the pulse that it wanted remembered.
+    pub(crate) pulse_gap_ms: u64,
     /// Groups, by place, for whose addresses nobody answered it in its last round of questions.
     pub(crate) silent_wire: BTreeSet<usize>,
     /// Its own running time when the machine of each other node last refused its beats.

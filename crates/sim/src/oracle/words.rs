@@ -190,6 +190,9 @@ impl World {
     /// A node tells something that must be so.
     pub(crate) fn judge_event(&mut self, index: usize, event: &Event) {
         self.note_taking(index, event);
+        if let Event::Group { group, change: GroupChange::Acquiring, .. } = event {
+            self.judge_pulse(index, *group);
+        }
         self.note_gift(event);
         self.note_cut_off(event);
         match event {

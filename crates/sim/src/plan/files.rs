@@ -81,6 +81,7 @@ impl Plan {
             direct: false,
             bound: false,
             neighbours: true,
+            icmp: true,
             clock_errors: vec![0; core.nodes.len()],
             worst_gap_ms: None,
         }

@@ -112,7 +112,7 @@ fn a_machine_that_stands_still_serves_nobody_and_holds_nothing() {
         &stage,
         &["freeze nico.test.local for 5", "freeze nico.test.local for 25", "pause nico.test.local for 25"],
     );
-    assert_eq!(rows[0].outage_ms(0).1, 5000, "its kernel stands still too");
+    assert!((400..=2000).contains(&rows[0].outage_ms(0).1), "its kernel stands still too, so its pulse stops");
     // A machine that was stopped from outside is not told, so it answers until it hears the other one.
     let doubled = rows[1].doubled_ms();
     assert!((1..=300).contains(&doubled), "it lets go with the next beat that it hears: {doubled}");

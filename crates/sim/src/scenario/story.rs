@@ -127,7 +127,13 @@ impl Story {
             }
             ["no", "null-modem"] => plan.null_modem = false,
             ["no", "neighbours"] => plan.neighbours = false,
+            ["no", "icmp"] => plan.icmp = false,
+            ["no", "pulse"] => plan.settings.iter_mut().for_each(|settings| settings.pulse = false),
             ["direct"] => plan.direct = true,
+            ["disk", key] => {
+                let group = group(key, plan)?;
+                plan.settings.iter_mut().filter_map(|s| s.groups.get_mut(group)).for_each(|group| group.once = true);
+            }
             ["learnt", span] => {
                 let ms = span.strip_suffix("ms").and_then(|ms| ms.parse().ok());
                 plan.worst_gap_ms = Some(ms.ok_or_else(|| format!("{span}: milliseconds are wanted, as 2050ms"))?);
@@ -147,9 +153,11 @@ impl Story {
 }
 
 fn already(node: &str, key: &str, address: bool, plan: &Plan) -> Result<Already, String> {
-    let group = plan.groups().iter().position(|g| g.key == key);
-    let group = group.ok_or_else(|| format!("{key} is no group of this cluster"))?;
-    Ok(Already { node: place(node, plan)?, group, address })
+    Ok(Already { node: place(node, plan)?, group: group(key, plan)?, address })
+}
+
+fn group(key: &str, plan: &Plan) -> Result<usize, String> {
+    plan.groups().iter().position(|g| g.key == key).ok_or_else(|| format!("{key} is no group of this cluster"))
 }
 
 fn place(name: &str, plan: &Plan) -> Result<usize, String> {

@@ -173,6 +173,7 @@ impl Inbox {
             ToHands::Examine { node, addresses, span_ms } => {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
+            ToHands::Pulse { links, addresses } => self.neighbours.take_pulse(links, addresses),
             ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),
             ToHands::End => return Some(Next::End),
             ToHands::LastWords { messages } => self.last_words = messages,

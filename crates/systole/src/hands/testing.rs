@@ -167,6 +167,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             groups: groups.iter().map(settings).collect(),
             pings: vec![],
             outside: false,
+            pulse: false,
             deadping: std::time::Duration::from_secs(10),
             digest: 0,
         },

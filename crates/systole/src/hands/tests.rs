@@ -42,6 +42,7 @@ pub fn begin(dir: &Path) -> Begin {
         groups: Vec::new(),
         pings: vec![],
         outside: false,
+        pulse: false,
         deadping: std::time::Duration::from_secs(10),
         digest: 0,
     };

@@ -24,6 +24,7 @@ pub fn add(book: &mut Book, node: &NodeName, today: Day, observed: Observed) {
     let days = book.entry(node.clone()).or_default();
     let day = days.entry(today).or_default();
     day.worst_ms = day.worst_ms.max(observed.worst_ms);
+    day.pulse_ms = day.pulse_ms.max(observed.pulse_ms);
     day.for_s = day.for_s.saturating_add(observed.for_s);
     // Days to come are of a clock that was wrong; they count as long as days gone by.
     days.retain(|day, _| today.abs_diff(*day) < DAYS);
@@ -34,6 +35,7 @@ pub fn week(book: &Book, node: &NodeName, today: Day) -> Observed {
     let days = book.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
     days.fold(Observed::default(), |sum, (_, day)| Observed {
         worst_ms: sum.worst_ms.max(day.worst_ms),
+        pulse_ms: sum.pulse_ms.max(day.pulse_ms),
         for_s: sum.for_s.saturating_add(day.for_s),
     })
 }
@@ -57,10 +59,11 @@ pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
         .collect()
 }
 
-/// One line a node and day: name, day, milliseconds, seconds, and the checksum of what stands before it.
+/// One line a node and day: name, day, milliseconds, seconds, the longest gap of the pulse if there was one, checksum.
 pub fn text(book: &Book) -> String {
     let line = |node: &NodeName, (day, seen): (&Day, &Observed)| {
-        sealed(&format!("{node} {day} {} {}", seen.worst_ms, seen.for_s))
+        let pulse = if seen.pulse_ms > 0 { format!(" {}", seen.pulse_ms) } else { String::new() };
+        sealed(&format!("{node} {day} {} {}{pulse}", seen.worst_ms, seen.for_s))
     };
     book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
 }
@@ -82,7 +85,8 @@ fn parse_line(line: &str) -> Option<(NodeName, Day, Observed)> {
     let node = NodeName::new(words.next()?).ok()?;
     let mut number = || words.next()?.parse::<u64>().ok();
     let (day, worst_ms, for_s) = (number()?, number()?, number()?);
-    words.next().is_none().then_some((node, day, Observed { worst_ms, for_s }))
+    let pulse_ms = words.next().map_or(Ok(0), str::parse).ok()?;
+    words.next().is_none().then_some((node, day, Observed { worst_ms, for_s, pulse_ms }))
 }
 
 #[cfg(test)]

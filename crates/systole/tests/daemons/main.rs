@@ -30,6 +30,7 @@ mod pair;
 mod peers;
 mod pictures;
 mod provider;
+mod pulse;
 mod reach;
 mod reconcile;
 mod recording;

@@ -1,6 +1,6 @@
 //! `systole why` after a power cut, a planned move and the death of hands, on two machines of the lab with real Apache.
 //! Not here: its words (ctl/why), how long anything may take (benches).
-use crate::pair::{DEADTIME, HARESOURCES, Member, kill, pair};
+use crate::pair::{HARESOURCES, Member, kill, pair};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     assert_eq!((&taken["from"], &taken["outcome"]), (&"alpha".into(), &"done".into()), "{taken:#}");
 
     // The sum of it is what a browser saw, except for the beat that was not due yet and the rhythm of the browser.
-    assert!(at(&taken, "verdict") >= DEADTIME.as_secs_f64() * 1000.0, "{taken:#}");
+    assert!(at(&taken, "verdict") >= 400.0, "no sooner than a pulse allows: {taken:#}");
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
     let page = pair.prober.look(|seen| seen.first(cut, "beta")).unwrap() - cut;

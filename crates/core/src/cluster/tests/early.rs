@@ -21,7 +21,7 @@ fn learn(world: &mut World, observed: Observed) {
     world.input("b", Input::Gaps { node: name("a"), observed });
 }
 
-const QUIET: Observed = Observed { worst_ms: 2050, for_s: DAY };
+const QUIET: Observed = Observed { worst_ms: 2050, for_s: DAY, pulse_ms: 0 };
 
 fn cut_and_wait(world: &mut World) -> Duration {
     world.power_cut("a");
@@ -38,8 +38,8 @@ fn verdict(world: &mut World) -> (u64, Verdict) {
 
 #[test]
 fn deadtime_stands_where_it_is_wanted_or_too_little_is_known() {
-    let learning = Observed { worst_ms: 2050, for_s: DAY - 1 };
-    let stalls = Observed { worst_ms: 7000, for_s: DAY };
+    let learning = Observed { worst_ms: 2050, for_s: DAY - 1, pulse_ms: 0 };
+    let stalls = Observed { worst_ms: 7000, for_s: DAY, pulse_ms: 0 };
     let cases = [
         (FastDead::Off, QUIET, Verdict::Off),
         (FastDead::Auto, learning, Verdict::Learning),

@@ -81,7 +81,10 @@ fn a_closed_port_alone_decides_nothing() {
 #[test]
 fn a_cable_that_goes_dead_with_the_peer_still_counts_as_one_of_two() {
     let mut world = with_clients_on("eth1");
-    world.input("b", Input::Gaps { node: name("a"), observed: Observed { worst_ms: 2050, for_s: 24 * 3600 } });
+    world.input(
+        "b",
+        Input::Gaps { node: name("a"), observed: Observed { worst_ms: 2050, for_s: 24 * 3600, pulse_ms: 0 } },
+    );
     assert_eq!(seen(&mut world).silence.unwrap().verdict, Verdict::Early);
     world.power_cut("a");
     world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });

@@ -243,6 +243,7 @@ impl World {
             }],
             pings: (0..self.pings).map(ping).collect(),
             outside: self.outside,
+            pulse: false,
             deadping: std::time::Duration::from_secs(10),
             digest,
         }

@@ -10,8 +10,8 @@ use crate::time::span;
 use crate::verdict::{FRESH_MS, Trouble, headline, worst};
 use std::fmt::Write as _;
 use systole_config::Protection;
-use systole_core::status::{Named, NodeStatus, PingStatus, Verdict};
-use systole_core::{NodeState, Power, Status};
+use systole_core::status::{Named, NodeStatus, PingStatus, PulseStatus, Verdict};
+use systole_core::{NodeState, Power, Protocol, Status};
 use systole_sys::wait::wall_ms;
 
 /// The whole page.
@@ -131,6 +131,7 @@ pub fn limit_words(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Early => "before deadtime",
         Verdict::Powerless => "before deadtime: a cable to it went dead, and nothing of it answers",
+        Verdict::Pulseless => "before deadtime: its pulse stopped, and nothing of it answers",
         Verdict::Off => "deadtime: fastdead is off",
         Verdict::NoUse => "deadtime",
         Verdict::Deaf => "deadtime: it does not hear this node",
@@ -140,6 +141,24 @@ pub fn limit_words(verdict: Verdict) -> &'static str {
         Verdict::NotEarlier => "deadtime: what was observed allows none before it",
         Verdict::OneLink => "deadtime: fewer than two links are steadily up",
         Verdict::Unwitnessed => "deadtime: all links may hang on one switch, and no ping node answers",
+    }
+}
+
+/// What the pulse of a machine is good for.
+fn pulse_words(pulse: PulseStatus) -> String {
+    let by = match pulse.answers {
+        Some(Protocol::Icmp) => "ICMP",
+        Some(Protocol::Arp) => "ARP (ping gets no answer)",
+        None => return "no pulse: it answers neither ping nor ARP on a common network".to_owned(),
+    };
+    let gap = if pulse.worst_gap_ms > 0 {
+        format!("; worst gap this week {}", exact(pulse.worst_gap_ms))
+    } else {
+        String::new()
+    };
+    match pulse.verdict_ms {
+        Some(ms) => format!("pulse by {by}: dead {} after it stops, if a neighbour answers{gap}", exact(ms)),
+        None => format!("pulse by {by}: no quicker than deadtime{gap}"),
     }
 }
 
@@ -156,6 +175,9 @@ fn silence(out: &mut String, node: &NodeStatus, colour: bool) {
             write!(said, ", {} stalls of this node, {} at worst", silence.own_stalls, exact(silence.worst_stall_ms));
     }
     let _ = writeln!(out, "    {}", paint(&said, DIM, colour));
+    if let Some(pulse) = silence.pulse {
+        let _ = writeln!(out, "    {}", paint(&format!("{}: {}", node.name, pulse_words(pulse)), DIM, colour));
+    }
     if let Some(better) = silence.better_deadtime_ms {
         let text = format!("by what was observed of {}, `deadtime {}` would fit better", node.name, exact(better));
         let _ = writeln!(out, "    {} {text}", paint("!", YELLOW, colour));

@@ -243,6 +243,7 @@ Links of this node
 fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
     let mut picture = status();
     picture.nodes[1].silence = Some(SilenceStatus {
+        pulse: None,
         verdict_ms: 2565,
         verdict: Verdict::Early,
         worst_gap_ms: 2050,

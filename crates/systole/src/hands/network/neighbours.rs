@@ -4,16 +4,17 @@
 mod acquaintances;
 mod census;
 mod examination;
+mod pulse;
 #[cfg(test)]
 mod tests;
 
 use crate::bridge::ToHeart;
-use crate::hands::task::Locked;
+use crate::hands::task::{Locked, Task};
 use census::Census;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_core::{Input, NodeName, Reply};
+use systole_core::{Input, LinkName, NodeName, Reply};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
@@ -37,6 +38,7 @@ struct Look {
 pub struct Neighbours {
     census: Locked<Census>,
     look: watch::Sender<Look>,
+    pulse: Option<Task>,
     to_heart: UnboundedSender<ToHeart>,
 }
 
@@ -46,7 +48,7 @@ impl Neighbours {
         let census = Locked::new(Census::new(configuration));
         let (look, looks) = watch::channel(Look::default());
         tokio::spawn(get_acquainted(census.clone(), looks, to_heart.clone()));
-        Neighbours { census, look, to_heart }
+        Neighbours { census, look, pulse: None, to_heart }
     }
 
     /// Finds out within `span` whether the machine with these addresses is there, and tells heart.
@@ -57,6 +59,12 @@ impl Neighbours {
             // A closed queue means that heart is gone.
             let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Examined { node, pulse })));
         });
+    }
+
+    /// Takes the pulse of the machine with these addresses, until the next call. Without links it stops.
+    pub fn take_pulse(&mut self, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
+        let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
+        self.pulse = (!links.is_empty()).then(|| Task::spawn(pulse::take(census, links, addresses, to_heart)));
     }
 
     /// From now on heart is told in each round who answers on these interfaces; `nodes` are addresses of the cluster.

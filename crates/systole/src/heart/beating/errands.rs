@@ -14,6 +14,9 @@ impl Heart {
                 let addresses = self.media.addresses_of(Some(&node));
                 self.hands.say(&ToHands::Examine { node, addresses, span_ms });
             }
+            Question::Pulse { node, links } => {
+                self.hands.say(&ToHands::Pulse { links, addresses: self.media.addresses_of(Some(&node)) });
+            }
             Question::LookOutside { interfaces } => self.look_outside(interfaces),
         }
     }

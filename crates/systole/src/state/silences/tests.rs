@@ -9,7 +9,7 @@ fn beta() -> NodeName {
 }
 
 fn seen(worst_ms: u64, for_s: u64) -> Observed {
-    Observed { worst_ms, for_s }
+    Observed { worst_ms, for_s, pulse_ms: 0 }
 }
 
 #[test]

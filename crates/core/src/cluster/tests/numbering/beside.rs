@@ -38,6 +38,7 @@ pub fn settings() -> Settings {
         groups: vec![],
         pings: vec![],
         outside: false,
+        pulse: false,
         deadping: std::time::Duration::from_secs(10),
         digest: 7,
     }

@@ -51,6 +51,26 @@ impl Census {
         snapshot.own(index, |ip| self.services.contains(ip)).find(|on| on.network_contains(host))
     }
 
+    /// Where a machine with these addresses is a neighbour on one interface and in one family, and our own address there.
+    pub fn segment(
+        &self,
+        snapshot: &Snapshot,
+        on: &Interface,
+        v6: bool,
+        addresses: &[IpAddr],
+    ) -> Option<(Segment, IpAddr)> {
+        let source = |ip: &IpAddr| self.source(snapshot, on.index, *ip);
+        let theirs = addresses.iter().copied().filter(|ip| self.is_host(snapshot, v6, *ip) && source(ip).is_some());
+        let first = theirs.clone().min()?;
+        let own = source(&first)?;
+        Some((Segment { interface: on.clone(), first, prefix: own.prefix, ips: theirs.collect() }, own.ip))
+    }
+
+    /// Is it another machine's own address, of that family?
+    pub fn is_host(&self, snapshot: &Snapshot, v6: bool, ip: IpAddr) -> bool {
+        ip.is_ipv6() == v6 && !self.services.contains(&ip) && !snapshot.has_ip(ip)
+    }
+
     /// The hosts that were heard on an interface, the router first.
     pub fn hosts(&self, interface: &str) -> Vec<IpAddr> {
         self.lans.get(interface).map(|lan| lan.hosts.heard()).unwrap_or_default()

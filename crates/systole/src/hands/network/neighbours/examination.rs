@@ -4,7 +4,7 @@
 
 use super::census::Census;
 use crate::hands::network::kernel;
-use crate::hands::network::snapshot::{Segment, Snapshot};
+use crate::hands::network::snapshot::Snapshot;
 use crate::hands::network::wire::Mac;
 use crate::hands::network::wire::asker::{Asker, Sent};
 use crate::hands::network::wire::decoys::PROXY_AT;
@@ -68,17 +68,13 @@ fn open(census: &mut Census, addresses: &[IpAddr]) -> Vec<Examination> {
 
 impl Examination {
     fn open(census: &Census, snapshot: &Snapshot, on: &Interface, v6: bool, addresses: &[IpAddr]) -> Option<Self> {
-        let is_host = |ip: &IpAddr| ip.is_ipv6() == v6 && !census.services.contains(ip) && !snapshot.has_ip(*ip);
-        let source = |ip: &IpAddr| census.source(snapshot, on.index, *ip);
-        let mut seen: BTreeSet<IpAddr> = addresses.iter().copied().filter(is_host).collect();
-        seen.retain(|ip| source(ip).is_some());
-        let (first, ips) = (*seen.first()?, seen.iter().copied().collect());
-        let own = source(&first)?;
+        let (segment, source) = census.segment(snapshot, on, v6, addresses)?;
+        let mut seen: BTreeSet<IpAddr> = segment.ips.iter().copied().collect();
         let others = census.hosts(&on.name).into_iter().chain(kernel::neighbours(on.index));
-        let witnesses: Vec<IpAddr> = others.filter(|ip| is_host(ip) && seen.insert(*ip)).take(WITNESSES).collect();
-        let segment = Segment { interface: on.clone(), first, prefix: own.prefix, ips };
+        let witnesses: Vec<IpAddr> =
+            others.filter(|ip| census.is_host(snapshot, v6, *ip) && seen.insert(*ip)).take(WITNESSES).collect();
         let mut asker = Asker::open(snapshot, segment, |ip| census.services.contains(ip) || seen.contains(ip)).ok()?;
-        asker.source = Some(own.ip);
+        asker.source = Some(source);
         let _ = asker.hear_only(&witnesses);
         let answered = BTreeSet::new();
         Some(Examination { asker, witnesses, answers_in_a_row: 0, answered, decoys_asked: false, turns_asked: 0 })

@@ -5,7 +5,7 @@ use super::*;
 use crate::hands::network::testing::Far;
 use crate::hands::testing::{cable, configuration, in_private_network, ip};
 use systole_config::Medium;
-use systole_core::{Input, Outsider, Pulse, Reply};
+use systole_core::{Echo, Input, Outsider, Protocol, Pulse, Reply};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 const SPAN: Duration = Duration::from_millis(200);
@@ -116,5 +116,27 @@ fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
         far.run("nft delete table netdev port");
         neighbours.look_on(vec!["left".into()], vec![]);
         while !outside(&mut said).await.iter().any(|host| host.answers) {}
+    });
+}
+
+#[test]
+fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.2/24", "fd09::2/64"]);
+        for (address, filtered, protocol) in
+            [("10.9.0.2", 0, Protocol::Icmp), ("fd09::2", 0, Protocol::Icmp), ("10.9.0.2", 1, Protocol::Arp)]
+        {
+            far.run(&format!("echo {filtered} > /proc/sys/net/ipv4/icmp_echo_ignore_all"));
+            let (mut neighbours, mut said) = neighbours();
+            neighbours.take_pulse(vec![LinkName("left".into())], vec![address.parse().unwrap()]);
+            let answers = Echo::Answers(protocol);
+            for (change, echo) in
+                [("true", answers), (SILENT, Echo::Missing), ("nft delete table netdev port", answers)]
+            {
+                far.run(change);
+                assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo }))), "{address}");
+            }
+        }
     });
 }

@@ -1,0 +1,99 @@
+//! Whose pulse is taken, and what is remembered and shown of it.
+//! Not here: its pace (pulse.rs of the crate), when a missing one is a verdict (signs.rs).
+
+use super::signs::is_line;
+use crate::beat::{Claim, Fitness};
+use crate::cluster::Cluster;
+use crate::fastdead::EXAMINED;
+use crate::group::Group;
+use crate::message::{Body, Message};
+use crate::names::LinkName;
+use crate::output::Output;
+use crate::peer::{Examination, Peer, Pulsing, Silence, Stop};
+use crate::pulse::{Echo, Protocol};
+use crate::question::{Probing, Pulse, Question};
+use crate::status::PulseStatus;
+use crate::time::ms;
+use std::time::Duration;
+
+impl Cluster {
+    /// Would this node take something of that peer before deadtime? A Heartbeat says no claims and is left out: it would not
+    /// let go at once when it wakes.
+    fn wants_pulse(&self, peer: &Peer) -> bool {
+        let able = self.settings.pulse && self.life.hands.up && !self.life.is_leaving() && !peer.is_leaving();
+        let sooner = Protocol::Icmp.pace().period * 2 + EXAMINED < self.deadtime() && self.sign_floor(peer).is_ok();
+        // A holder without carrier is about to release, and questions would delay that on a serial line.
+        let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
+        let takes = |g: &Group| g.is_free() && !g.settings.once && peer.claim(g.settings.id).is_some_and(serves);
+        let unprobed = |g: &Group| g.settings.probe != Probing::On && peer.holds(g.settings.id);
+        able && sooner && self.groups.iter().any(takes) && !self.groups.iter().any(unprobed)
+    }
+
+    /// How long a group may stay here without carrier, if the partner takes our pulse: it must be gone before that verdict.
+    pub(crate) fn pulse_respite(&self, group: &Group) -> Option<Duration> {
+        let taken = self.settings.pulse && !group.settings.once && group.settings.probe == Probing::On;
+        let floor = self.sign_floor(self.partner().filter(|peer| taken && !peer.is_old())?).ok()?;
+        let period = Protocol::Icmp.pace().period;
+        Some((floor.max(period * 2 + EXAMINED) - period) * 3 / 4)
+    }
+
+    /// Tells hands on which links to take the partner's pulse, whenever that changes.
+    pub(crate) fn ask_pulse(&mut self) {
+        let Some(peer) = self.partner() else { return };
+        let wanted = self.wants_pulse(peer);
+        let networks = peer.links.sights.iter().filter(|(link, sight)| wanted && sight.up && !is_line(link));
+        let links = networks.map(|(link, _)| link);
+        if links.clone().eq(&peer.pulse.links) {
+            return;
+        }
+        let (node, links): (_, Vec<_>) = (peer.name.clone(), links.cloned().collect());
+        if let Some(peer) = self.partner_mut() {
+            // A dead peer may wake, and then its gap is learnt.
+            let stop = peer.pulse.stop.filter(|_| !peer.is_alive());
+            peer.pulse = Pulsing { links: links.clone(), answers: None, stop };
+        }
+        self.outbox.push(Output::Question(Question::Pulse { node, links }));
+    }
+
+    pub(crate) fn heard_pulse(&mut self, echo: Echo) {
+        let now = self.clock.now;
+        let Some(Peer { pulse, .. }) = self.partner_mut().filter(|peer| !peer.pulse.links.is_empty()) else { return };
+        match echo {
+            Echo::Answers(protocol) => {
+                pulse.answers = Some(protocol);
+                pulse.stop.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
+            }
+            Echo::Missing => {
+                let Some(protocol) = pulse.answers.take() else { return };
+                let silence = Silence::starting(now - protocol.pace().missing_after());
+                pulse.stop =
+                    Some(Stop { protocol, silence, noticed: now, examination: Examination::Wanted, over: None });
+            }
+        }
+    }
+
+    /// The partner goes on in the same life, so it has survived the gap in its pulse. A gap is remembered only if more patience
+    /// could have kept a group there. So it is not if it exceeded deadtime, if this node was the isolated one, if a serial line
+    /// bridged it, or if the partner gave its groups up by itself.
+    pub(super) fn learn_pulse_gap(&mut self, heard_on: &LinkName, message: &Message) {
+        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let reconnected = self.media.reconnected;
+        let Some(peer) = self.partner_mut() else { return };
+        let Some(stop) = peer.pulse.stop else { return };
+        let gap = stop.silence.lasting(stop.over.unwrap_or(now));
+        let isolated = matches!(stop.examination, Examination::Over(Pulse::None { witnessed: false } | Pulse::Unknown))
+            || peer.heard.last <= Some(reconnected);
+        let bridged = is_line(heard_on) && stop.over.is_none() && peer.is_alive();
+        let gave_up = matches!(&message.body, Body::Status { beat: Some(beat), .. } if !beat.claims.iter().any(|c| c.state.is_held()));
+        if gap < deadtime && !gave_up && !isolated && !bridged {
+            peer.gaps.note_pulse(gap);
+        }
+    }
+
+    pub(crate) fn pulse_status(&self, peer: &Peer) -> Option<PulseStatus> {
+        let floor = self.sign_floor(peer).ok().filter(|_| !peer.pulse.links.is_empty())?;
+        let limit = |by: Protocol| peer.pulse_limit(by, floor).max(by.pace().missing_after() + peer.answer_time());
+        let verdict_ms = peer.pulse.answers.map(limit).filter(|limit| *limit < self.deadtime()).map(ms);
+        Some(PulseStatus { answers: peer.pulse.answers, verdict_ms, worst_gap_ms: peer.gaps.observed().pulse_ms })
+    }
+}

@@ -1,0 +1,137 @@
+//! The pulse: a kernel answers while its machine has power and runs, whatever its daemon does. And the judge of a takeover by it.
+//! Not here: its pace and what follows from it (systole-core), the examination (outside.rs).
+
+use crate::brain::Brain;
+use crate::clock::MS;
+use crate::oracle::Invariant;
+use crate::random::Random;
+use crate::run::nanos;
+use crate::world::{Happening, World};
+use systole_core::status::Verdict;
+use systole_core::{GroupId, Input, LinkName, Protocol, Pulse, Pulser, Reply};
+
+/// Hands takes the pulse of the other machine.
+#[derive(Debug, Clone)]
+pub(crate) struct Taking {
+    pulser: Pulser,
+    links: Vec<usize>,
+    hands_life: u64,
+    /// Its own, so that the pulse does not change what else happens by chance.
+    dice: Random,
+    /// The moment of its next step.
+    next: u64,
+    step: Step,
+    /// Answers on their way, and when each arrives.
+    coming: Vec<(u64, Protocol)>,
+    answered_at: u64,
+    /// Since when every question could have been answered.
+    reached_since: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Ask,
+    Listen,
+    /// Every round would be answered at once, so none is played until the world changes.
+    Rest,
+}
+
+impl World {
+    pub(crate) fn begin_pulse(&mut self, index: usize, links: &[LinkName]) {
+        self.nodes[index].view.pulse = (!links.is_empty()).then(|| Taking {
+            pulser: Pulser::default(),
+            links: (0..self.links.len()).filter(|link| links.contains(&self.links[*link].0)).collect(),
+            hands_life: self.nodes[index].hands_life,
+            dice: Random::new(self.now),
+            next: self.now,
+            step: Step::Ask,
+            coming: Vec::new(),
+            answered_at: self.now,
+            reached_since: None,
+        });
+        self.push(self.now, Happening::Pulse { node: index });
+    }
+
+    fn is_calm(&self) -> bool {
+        self.weather.loss == 0 && self.weather.delay_ms == 0
+    }
+
+    /// Has a resting pulse go on, in its old rhythm, if its next question may get no answer.
+    pub(crate) fn stir_pulses(&mut self) {
+        for index in 0..self.nodes.len() {
+            let Some(mut pulse) = self.nodes[index].view.pulse.take_if(|pulse| pulse.step == Step::Rest) else {
+                continue;
+            };
+            if !self.is_calm() || !pulse.links.iter().any(|link| self.kernels_meet(index, 1 - index, *link)) {
+                let period = nanos(pulse.pulser.pause());
+                pulse.answered_at += (self.now - pulse.answered_at) / period * period;
+                (pulse.step, pulse.next) = (Step::Ask, pulse.answered_at + period);
+                self.push(pulse.next, Happening::Pulse { node: index });
+            }
+            self.nodes[index].view.pulse = Some(pulse);
+        }
+    }
+
+    pub(crate) fn take_pulse(&mut self, index: usize) {
+        let (now, node) = (self.now, &mut self.nodes[index]);
+        let due = node.view.pulse.take_if(|pulse| pulse.step != Step::Rest && pulse.next <= now);
+        let Some(mut pulse) = due.filter(|pulse| pulse.hands_life == node.hands_life && node.hands_up) else { return };
+        let mut echo = None;
+        if pulse.step == Step::Ask {
+            self.ask_kernel(index, &mut pulse);
+            let first = pulse.coming.iter().map(|(at, _)| *at).fold(now + nanos(pulse.pulser.timeout()), u64::min);
+            (pulse.step, pulse.next) = (Step::Listen, first.max(now));
+        } else {
+            let answer = pulse.coming.iter().find(|(at, _)| *at <= now).map(|(_, protocol)| *protocol);
+            pulse.coming.retain(|(at, _)| *at > now);
+            pulse.answered_at = answer.map_or(pulse.answered_at, |_| now);
+            echo = pulse.pulser.note(answer);
+            pulse.step = if answer.is_some() && self.is_calm() { Step::Rest } else { Step::Ask };
+            pulse.next = now + nanos(pulse.pulser.pause());
+        }
+        self.push(pulse.next, Happening::Pulse { node: index });
+        self.nodes[index].view.pulse = Some(pulse);
+        self.stir_pulses();
+        if let Some(echo) = echo {
+            self.tell(|w| format!("{}: the pulse of the other machine: {echo:?}", w.nodes[index].name));
+            self.input(index, Input::Reply(Reply::Pulse { echo }));
+        }
+    }
+
+    fn ask_kernel(&mut self, index: usize, pulse: &mut Taking) {
+        let protocol =
+            if self.plan.icmp { Some(Protocol::Icmp) } else { pulse.pulser.wants_arp().then_some(Protocol::Arp) };
+        let ways = pulse.links.iter().filter(|link| self.kernels_meet(index, 1 - index, **link)).count();
+        pulse.reached_since = pulse.reached_since.or(Some(self.now)).filter(|_| ways > 0);
+        for _ in 0..ways {
+            let lost = pulse.dice.chance(self.weather.loss) || pulse.dice.chance(self.weather.loss);
+            let arrives = self.now + 2 * pulse.dice.below(self.weather.delay_ms * MS + 1);
+            pulse.coming.extend(protocol.filter(|_| !lost).map(|protocol| (arrives, protocol)));
+        }
+    }
+
+    /// S5, where a node starts a group in the moment of a verdict by the pulse.
+    pub(crate) fn judge_pulse(&mut self, index: usize, group: GroupId) {
+        let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
+        let Some(Brain::Systole(core)) = &node.core else { return };
+        let silence = core.decision(group).and_then(|decision| decision.silence);
+        if !silence.is_some_and(|s| s.limit == Some(Verdict::Pulseless) && s.verdict == node.clock.shows(self.now)) {
+            return;
+        }
+        // Heart may not have read yet what hands found while it did not run.
+        let Some(pulse) = node.view.pulse.as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
+        let needed = (2 * watch.pulse_gap_ms.max(200) + 200) * MS / 100 * 98;
+        let witnessed = watch.pulses_since(1 - index, None).any(|found| found == Pulse::None { witnessed: true });
+        let why = if pulse.reached_since.is_some_and(|since| since <= pulse.answered_at) {
+            "it was in reach all the time".to_owned()
+        } else if self.now - pulse.answered_at < needed {
+            format!("it answered {} ms ago, and {} are needed", (self.now - pulse.answered_at) / MS, needed / MS)
+        } else if !witnessed {
+            "no neighbour answered either".to_owned()
+        } else {
+            return;
+        };
+        let what = format!("{} takes {group} from a machine without a pulse: {why}", node.name);
+        self.oracle.break_rule(Invariant::S5, self.now, what);
+    }
+}

@@ -1,0 +1,107 @@
+//! Takes the pulse of a peer's machine, on each network on which it is a neighbour.
+//! Not here: the pace (`Pulser` of the core), what a missing pulse means (core).
+
+use super::census::Census;
+use crate::bridge::ToHeart;
+use crate::hands::network::kernel;
+use crate::hands::network::wire::asker::{Asker, Sent};
+use crate::hands::network::wire::pace::Need;
+use crate::hands::task::Locked;
+use std::net::IpAddr;
+use systole_core::{Input, LinkName, Protocol, Pulser, Reply};
+use systole_sys::icmp::Echo;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// After this many unanswered rounds the sockets are opened again: an interface or an address may have changed.
+const REOPEN: u32 = 50;
+/// Echo replies that are read in one round. A flood must not hold hands up.
+const BURST: usize = 64;
+
+/// The machine on one segment.
+struct Target {
+    asker: Asker,
+    /// Nothing over IPv6.
+    echo: Option<Echo>,
+}
+
+/// Tells heart of each change, until the task is dropped.
+pub async fn take(
+    census: Locked<Census>,
+    links: Vec<LinkName>,
+    addresses: Vec<IpAddr>,
+    to_heart: UnboundedSender<ToHeart>,
+) {
+    let (mut pulser, mut unanswered) = (Pulser::default(), 0);
+    let mut targets = open(&census.lock(), &links, &addresses);
+    for sequence in (0..=u16::MAX).cycle() {
+        let (asked, arp) = (Instant::now(), pulser.wants_arp());
+        let withheld = targets.iter_mut().filter_map(|target| target.ask(sequence, arp).err()).count();
+        let mut listen = || targets.iter_mut().filter_map(|target| target.answer(arp)).min();
+        let mut answer = listen();
+        if answer != Some(Protocol::Icmp) {
+            sleep(pulser.timeout()).await;
+            answer = answer.into_iter().chain(listen()).min();
+        }
+        if answer.is_none() && withheld > 0 {
+            continue;
+        }
+        if let Some(echo) = pulser.note(answer) {
+            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Pulse { echo })));
+        }
+        unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
+        if unanswered == REOPEN {
+            (targets, unanswered) = (open(&census.lock(), &links, &addresses), 0);
+        }
+        sleep_until(asked + pulser.pause()).await;
+    }
+}
+
+fn open(census: &Census, links: &[LinkName], addresses: &[IpAddr]) -> Vec<Target> {
+    let snapshot = kernel::snapshot().unwrap_or_default();
+    let target = |interface| {
+        let (segment, source) =
+            [false, true].into_iter().find_map(|v6| census.segment(&snapshot, interface, v6, addresses))?;
+        let mut asker = Asker::open(&snapshot, segment, |ip| census.services.contains(ip)).ok()?;
+        asker.source = Some(source);
+        let _ = asker.hear_only(&[]);
+        // Other pings of hands have the process id itself.
+        let id = !(std::process::id() & 0xffff) as u16;
+        let echo = if let IpAddr::V4(source) = source { Echo::open_at(id, source).ok() } else { None };
+        Some(Target { asker, echo })
+    };
+    census.interfaces(&snapshot).filter(|on| links.iter().any(|link| *link.0 == on.name)).filter_map(target).collect()
+}
+
+/// The port has had its ARP frames for this second, so the round proves nothing.
+struct Withheld;
+
+impl Target {
+    /// A question that cannot be sent counts as unanswered.
+    fn ask(&mut self, sequence: u16, arp: bool) -> Result<(), Withheld> {
+        if arp {
+            // Replies to earlier questions of this kernel may have waited here for hours.
+            self.asker.claims();
+        }
+        let mut sent = Ok(());
+        for ip in &self.asker.segment.ips {
+            if let (IpAddr::V4(ip), Some(echo)) = (ip, &mut self.echo) {
+                let _ = echo.send(*ip, sequence, b"systole pulse");
+            }
+            if (arp || ip.is_ipv6()) && self.asker.ask(*ip, Need::Normal) == Ok(Sent::Withheld) {
+                sent = Err(Withheld);
+            }
+        }
+        sent
+    }
+
+    fn answer(&mut self, arp: bool) -> Option<Protocol> {
+        let v6 = self.asker.segment.first.is_ipv6();
+        let claims = if arp || v6 { self.asker.claims() } else { Vec::new() };
+        let ips = &self.asker.segment.ips;
+        let claimed = claims.iter().any(|claim| ips.contains(&claim.ip) && claim.wants.is_none());
+        let senders = std::iter::from_fn(|| Some(self.echo.as_mut()?.receive().ok()??.from));
+        let echoes = senders.take(BURST).filter(|from| ips.contains(&IpAddr::V4(*from))).count();
+        if echoes > 0 || claimed && v6 { Some(Protocol::Icmp) } else { claimed.then_some(Protocol::Arp) }
+    }
+}

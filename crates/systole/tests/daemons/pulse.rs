@@ -1,0 +1,115 @@
+//! The pulse: a machine that stops answering is taken over within a second, without any signal of a cable.
+//! Not here: the same in virtual time (scenarios/pulse-*), the sockets (hands/network/neighbours).
+use crate::pair::{MEDIA, Pair, pair_with, signal};
+use rustix::process::Signal;
+use serde_json::Value;
+use std::time::{Duration, Instant};
+use systole_lab::Turn;
+
+const TUTORIAL: &str = "keepalive 2\ndeadtime 10\ninitdead 20\n";
+const NETWORK: &str = "bcast eth0\n";
+/// Far below deadtime, with room for a busy machine.
+const SOON: Duration = Duration::from_secs(4);
+
+/// A pair in which beta takes the pulse of alpha by that protocol.
+fn pulsing(times: &str, media: &str, protocol: &str) -> Pair {
+    let mut pair = pair_with(&format!("{times}{media}auto_failback off\nnode alpha beta\n"));
+    pair.alpha.sh(&format!("echo {} > /proc/sys/net/ipv4/icmp_echo_ignore_all", u8::from(protocol == "arp")));
+    pair.up();
+    pair.wait("a pulse", |pair| Ok(pulse(pair)["answers"] == protocol));
+    pair
+}
+
+fn pulse(pair: &Pair) -> Value {
+    pair.beta.shown()["nodes"][0]["silence"]["pulse"].clone()
+}
+
+/// Waits for the page of beta, and returns how long there was none.
+fn taken_over(pair: &Pair, from: Instant) -> Duration {
+    pair.page("beta", from);
+    let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
+    assert!(outage < SOON, "{outage:?}\n{}", pair.logs());
+    pair.wait("the pulse as the reason", |pair| Ok(pair.beta.systole(&["why"]).out.contains("its pulse stopped")));
+    outage
+}
+
+/// Alpha stands still meanwhile, as in a snapshot: its kernel answers nobody, and its cables show nothing.
+fn paused<T>(pair: &Pair, meanwhile: impl FnOnce(Instant) -> T) -> T {
+    let daemon: Vec<u32> = pair.alpha.hands().into_iter().chain([pair.alpha.alive().unwrap().pid()]).collect();
+    signal(&daemon, Signal::STOP);
+    let result = meanwhile(pair.alpha.node.silence(true).unwrap());
+    pair.alpha.node.silence(false).unwrap();
+    signal(&daemon, Signal::CONT);
+    result
+}
+
+fn power_cut(times: &str, protocol: &str) -> Duration {
+    let mut pair = pulsing(times, NETWORK, protocol);
+    let said = pair.beta.systole(&["status"]).out;
+    assert!(said.contains(&format!("pulse by {}", protocol.to_uppercase())), "{said}");
+    let from = pair.alpha.power_cut();
+    let outage = taken_over(&pair, from);
+    pair.never_two(from);
+    outage
+}
+
+#[test]
+fn a_power_cut_is_noticed_over_one_network() {
+    let _quiet = Turn::quiet();
+    power_cut(TUTORIAL, "icmp");
+}
+
+#[test]
+fn where_echo_is_filtered_arp_tells_the_same() {
+    let _quiet = Turn::quiet();
+    println!("no page for {:?}", power_cut(TUTORIAL, "arp"));
+}
+
+#[test]
+fn a_paused_owner_is_taken_over_and_its_gap_outlives_a_restart() {
+    let _quiet = Turn::quiet();
+    let mut pair = pulsing(TUTORIAL, MEDIA, "icmp");
+    paused(&pair, |from| taken_over(&pair, from));
+    pair.settled("beta");
+    let file = pair.beta.node.disk("/var/lib/heartbeat/silences");
+    pair.wait("the gap on disk", |_| {
+        Ok(std::fs::read_to_string(&file)?.lines().any(|line| line.split(' ').count() == 6))
+    });
+    pair.beta.stop();
+    pair.settled("alpha");
+    pair.beta.start();
+    pair.wait("the gap", |pair| Ok(pulse(pair)["worst_gap_ms"].as_u64() >= Some(700)));
+    let from = Instant::now();
+    paused(&pair, |_| pair.idle(Duration::from_millis(800)).unwrap());
+    pair.settled("alpha");
+    pair.undisturbed("alpha", from);
+}
+
+#[test]
+#[ignore = "minutes; prints the figures of the pulse"]
+fn figures() {
+    let _alone = Turn::alone();
+    for times in [TUTORIAL, "#@ profile default\n"] {
+        println!("power cut, {times:?}: {:.2?}", [(); 5].map(|()| power_cut(times, "icmp")));
+    }
+    for media in [NETWORK, MEDIA] {
+        let pair = pulsing(TUTORIAL, media, "icmp");
+        let outage = paused(&pair, |from| {
+            pair.idle(Duration::from_secs(5)).unwrap();
+            taken_over(&pair, from)
+        });
+        let woke = Instant::now();
+        pair.settled("beta");
+        println!(
+            "paused for 5 s, {media:?}: no page {outage:.2?}, then two owners {:.2?}",
+            pair.two_since(woke).unwrap()
+        );
+    }
+    let (pair, from) = (pulsing(TUTORIAL, NETWORK, "icmp"), Instant::now());
+    for _ in 0..20 {
+        paused(&pair, |from| pair.idle(Duration::from_millis(300).saturating_sub(from.elapsed())).unwrap());
+        pair.idle(Duration::from_millis(730)).unwrap();
+    }
+    pair.undisturbed("alpha", from);
+    println!("20 pauses of 0.3 s moved nothing: {}", pulse(&pair));
+}
