@@ -62,7 +62,7 @@ impl World {
                     self.push(now + secs(1), Happening::Looked { by: me.clone() });
                 }
             }
-            Output::SleepUntil(_) => {}
+            Output::Question(Question::Pulse { .. }) | Output::SleepUntil(_) => {}
         }
     }
 }
