@@ -270,10 +270,12 @@ fn a_takeover_that_takes_too_long_is_found() {
     let late = |dice| {
         let mut world = quiet(2);
         world.random = Random::new(dice);
+        // Without a witness the verdict comes at deadtime, and leaves no time for a slow start.
+        world.plan.neighbours = false;
         world.nodes.iter_mut().for_each(|node| node.resources[0].manners.slow = 1);
         endings::lose_one(&mut world).err().map(|broken| broken.invariant)
     };
-    let found: Vec<_> = (0..12).filter_map(late).collect();
+    let found: Vec<_> = (0..24).filter_map(late).collect();
     assert!(found.contains(&Invariant::L1) && found.contains(&Invariant::S12), "{found:?}");
 }
 

@@ -153,7 +153,7 @@ impl Story {
 }
 
 fn already(node: &str, key: &str, address: bool, plan: &Plan) -> Result<Already, String> {
-    Ok(Already { node: place(node, plan)?, group: group(key, plan)?, address })
+    Ok(Already { group: group(key, plan)?, node: place(node, plan)?, address })
 }
 
 fn group(key: &str, plan: &Plan) -> Result<usize, String> {

@@ -10,9 +10,11 @@ use crate::time::span;
 use crate::verdict::{troubles, worst};
 use serde_json::json;
 use systole_config::{KeyName, Method, Protection};
-use systole_core::status::{FollowStatus, MaintenanceStatus, Named, Period, PingStatus, SilenceStatus, Verdict};
+use systole_core::status::{
+    FollowStatus, MaintenanceStatus, Named, Period, PingStatus, PulseStatus, SilenceStatus, Verdict,
+};
 use systole_core::{
-    Answer, ClaimState, Elsewhere, Fitness, Lead, LinkName, NodeName, NodeState, Status, WarmStatus, Warmth,
+    Answer, ClaimState, Elsewhere, Fitness, Lead, LinkName, NodeName, NodeState, Protocol, Status, WarmStatus, Warmth,
 };
 
 fn seen(status: &Status, age_ms: u64) -> Seen {
@@ -243,7 +245,7 @@ Links of this node
 fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
     let mut picture = status();
     picture.nodes[1].silence = Some(SilenceStatus {
-        pulse: None,
+        pulse: Some(PulseStatus { answers: Some(Protocol::Icmp), verdict_ms: Some(1200), worst_gap_ms: 500 }),
         verdict_ms: 2565,
         verdict: Verdict::Early,
         worst_gap_ms: 2050,
@@ -257,12 +259,14 @@ fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
     let text = page(&picture, 12, &[], None, false);
     let lines = "    beta: dead after 2565ms (before deadtime); worst gap 2050ms in 7 d, 12 lost, 3 near misses, \
                  2 stalls of this node, 450ms at worst\n    \
+                 beta: pulse by ICMP: dead 1200ms after it stops, if a neighbour answers; worst gap this week 500ms\n    \
                  ! by what was observed of beta, `deadtime 10300ms` would fit better\n";
     assert!(text.contains(lines), "{text}");
     let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&[], None)).unwrap();
     let wanted = serde_json::json!({
         "verdict_ms": 2565, "verdict": "early", "worst_gap_ms": 2050, "watched_s": 604_800, "lost": 12, "near_misses": 3,
-        "own_stalls": 2, "worst_stall_ms": 450, "better_deadtime_ms": 10_300
+        "own_stalls": 2, "worst_stall_ms": 450, "better_deadtime_ms": 10_300,
+        "pulse": { "answers": "icmp", "verdict_ms": 1200, "worst_gap_ms": 500 }
     });
     assert_eq!(value["nodes"][1]["silence"], wanted);
 }
