@@ -33,8 +33,8 @@ pack_deb() (
     printf 'systole (%s-1) unstable; urgency=medium\n\n  * See CHANGELOG.md, beside this file.\n\n -- %s  %s\n' \
         "$version" "$(sed -n 's/^Maintainer: //p' debian/control)" "$(date -R -r "$program")" >debian/changelog
     export DEB_HOST_ARCH="$architecture" DEB_RULES_REQUIRES_ROOT=no
-    echo 'shlibs:Depends=' >debian/systole.substvars
-    for step in installdocs lintian shlibdeps installdeb; do "dh_$step"; done
+    if readelf --dynamic "$program" | grep -q NEEDED; then dh_shlibdeps; else echo 'shlibs:Depends=' >debian/systole.substvars; fi
+    for step in installdocs lintian installdeb; do "dh_$step"; done
     # Not dh_installchangelogs and dh_compress, which rename files: the pages link to each other by their names.
     gzip -9n <debian/changelog >debian/systole/usr/share/doc/systole/changelog.Debian.gz
     dh_gencontrol
