@@ -3,9 +3,19 @@
 # The arguments are put before each test program (sudo).
 set -eu
 cd "$(dirname "$0")/.."
-status=0
-for architecture in arm64 armhf; do
-    packaging/static.sh "$architecture" test --lib --no-fail-fast --package systole-core --package systole-wire --package systole-sys \
-        --config "target.'cfg(unix)'.runner = '$* $PWD/packaging/emulated.sh'" || status=$?
-done
-exit "$status"
+# This fetches the emulators. They are called by name below, because a user namespace has no right to real-time scheduling.
+"$@" packaging/emulated.sh true
+qemu=$(realpath "${CARGO_TARGET_DIR:-target}")/qemu/usr/bin/qemu
+
+skips=
+skip() { echo "SKIPPED $1: qemu-user lacks $2"; skips="$skips --skip $1"; }
+skip udp::tests 'a socket option of every link'
+skip ethtool:: SIOCETHTOOL
+skip tables_are_found_by_name NETLINK_NETFILTER
+skip hangs_up_when_the_signal_falls TIOCVHANGUP
+
+# One at a time: an emulated fork holds the open files of other tests for too long.
+# shellcheck disable=SC2086 # words on purpose
+exec packaging/static.sh arm64,armhf test --lib --no-fail-fast --package systole-core --package systole-wire --package systole-sys \
+    --config "target.aarch64-unknown-linux-musl.runner = '$* $qemu-aarch64'" \
+    --config "target.armv7-unknown-linux-musleabihf.runner = '$* $qemu-arm'" -- --test-threads 1 $skips

@@ -26,6 +26,9 @@ typed() {
 }
 lines() { sed -n "/^\`\`\`sh $1\$/,/^\`\`\`/{/^\`/!p}" docs/packages.md | grep . || echo false; }
 holds() { inside ip address show eth0 | grep -q 192.168.1.236; }
+# qemu-user refuses socket options that a link needs, so an emulated node is isolated and takes no address.
+emulated() { [ "$architecture" != amd64 ]; }
+serves() { if emulated; then inside cl_status nodestatus throwaway | grep -q active; else holds; fi; }
 was_deleted() { grep -q 'Deleted.*192.168.1.236' "$work/addresses"; }
 heart() { inside heartbeat -s | sed -n 's/.*pid \([0-9]*\).*/\1/p'; }
 # An upgrade by rpm or dpkg makes a new file, even of the same bytes.
@@ -35,7 +38,7 @@ typed 'ip link set lo up; mkdir -p /srv; tar -C /srv -xf /releases.tar; ln -s ol
 install=$(lines "$tool")
 case $tool in
 apt)
-    if [ "$architecture" != amd64 ]; then
+    if emulated; then
         inside dpkg --add-architecture "$architecture"
         install="$install:$architecture"
     fi
@@ -63,7 +66,7 @@ if typed "$start"; then fail "a start without a configuration reports success"; 
 set_up 'throwaway IPaddr2::192.168.1.236/24/eth0'
 inside test -e /etc/heartbeat/ha.cf || fail "/etc/heartbeat is not /etc/ha.d"
 typed "$start" || fail "the node does not start"
-comes holds || fail "the node does not take the service address: $(inside tail /var/log/ha-log)"
+comes serves || fail "the node does not take the service address: $(inside tail /var/log/ha-log)"
 
 inside ip monitor address >"$work/addresses" &
 node=$(heart) old=$(program)
@@ -76,14 +79,14 @@ inside test ! -L "$enabled" || fail "the upgrade enabled a disabled node"
 inside mv /run/enabled "$enabled"
 inside systole restart | grep 'there again' || fail "systole restart did not see the node come back"
 [ "$(heart)" != "$node" ] || fail "the old program still runs"
-if ! holds || was_deleted; then fail "the upgrade lost the service address"; fi
+if ! comes serves || was_deleted; then fail "the upgrade lost the service address"; fi
 
 # The old commands go through the service manager, which would otherwise undo them.
 inside heartbeat -k || fail "heartbeat -k failed"
-comes was_deleted || fail "stopped, the node keeps the service address"
+emulated || comes was_deleted || fail "stopped, the node keeps the service address"
 if typed 'rc-service systoled status || systemctl is-active systoled'; then fail "after heartbeat -k the service is still started"; fi
 inside heartbeat || fail "heartbeat does not start the node"
-comes holds || fail "started again, the node does not take the service address"
+comes serves || fail "started again, the node does not take the service address"
 
 if [ "$tool" = apt ] && typed 'command -v firewalld'; then
     # firewalld waits for polkit, whose unit does not start in a container.
@@ -95,7 +98,8 @@ if [ "$tool" = apt ] && typed 'command -v firewalld'; then
     typed "$(lines ufw); grep 'udp --dport 694 -j ACCEPT' /etc/ufw/user.rules" || fail "ufw does not open the port"
 fi
 
+node=$(heart)
 typed "$remove" || fail "it cannot be removed"
-if holds; then fail "removed, the node keeps the service address"; fi
+if holds || inside test -e "/proc/$node"; then fail "removed, the node runs on or keeps the service address"; fi
 inside test -e /etc/ha.d/authkeys || fail "the configuration was removed too"
 if inside find /etc /usr -name '*systole*' | grep -vE '\.(asc|list|repo|service\.d)$'; then fail "removed, these are left"; fi

@@ -15,7 +15,9 @@ mount --make-rprivate /
 mount -t tmpfs tmpfs /mnt
 mkdir /mnt/upper /mnt/work /mnt/root
 root=/mnt/root
-mount -t overlay overlay -o "lowerdir=${THROWAWAY_ROOT:-/},upperdir=/mnt/upper,workdir=/mnt/work" $root
+# In a user namespace no directory of the overlay can be renamed without this.
+grep -q 4294967295 /proc/self/uid_map || options=,userxattr
+mount -t overlay overlay -o "lowerdir=${THROWAWAY_ROOT:-/},upperdir=/mnt/upper,workdir=/mnt/work${options:-}" $root
 mount -t proc proc $root/proc
 mount --bind $root/proc/sys $root/proc/sys
 mount -o remount,bind,ro $root/proc/sys
