@@ -132,7 +132,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "deadtime",
         Form::Time,
         "deadtime 10",
-        "a node counts as dead after this silence on all media together; 30 s without the line",
+        "a node counts as dead after this silence on all links together; 30 s without the line",
     ),
     works(
         "initdead",
@@ -152,7 +152,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "auto_failback off",
         "an old name: `nice_failback on` is `auto_failback off`",
     ),
-    works("udpport", Form::Port, "udpport 694", "port of the media below this line; 694 without it"),
+    works("udpport", Form::Port, "udpport 694", "port of the links below this line; 694 without it"),
     works("bcast", Form::Devices, "bcast eth0", "beats by broadcast on these interfaces"),
     works("udp", Form::Devices, "bcast eth0", "an old name of `bcast`"),
     works(
@@ -204,7 +204,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "ping",
         Form::Pings,
         "ping 192.168.1.1",
-        "hosts outside the cluster that are pinged with each beat: who reaches more of them gets the groups; IPv4 only",
+        "hosts outside the cluster that are pinged with each beat: the node that reaches more of them gets the groups; IPv4 only",
     ),
     works(
         "ping_group",
@@ -241,7 +241,7 @@ pub const DIRECTIVES: &[Directive] = &[
         "hbaping",
         Form::Line,
         "",
-        "this medium is not built, here as in Heartbeat; use bcast, mcast, ucast or serial",
+        "this kind of link is not built, here as in Heartbeat; use bcast, mcast, ucast or serial",
     ),
     refused("normalpoll", Form::Line, "", "this was never compiled into Heartbeat; take the line out"),
     refused(

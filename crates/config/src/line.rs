@@ -37,10 +37,8 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, groups: usize, timing: &Timing,
         );
         found.push(
             page.at(Severity::Warning, "line-too-slow", &medium.span, message)
-                .label("once it is the only medium left, each node takes the other one for dead")
-                .note(
-                    "if both ports can, write `baud 460800` before it; otherwise a longer deadtime or another medium",
-                ),
+                .label("once it is the only link left, each node takes the other one for dead")
+                .note("if both ports can, write `baud 460800` before it; otherwise a longer deadtime or another link"),
         );
     }
 }

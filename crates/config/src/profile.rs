@@ -72,8 +72,8 @@ impl Profile {
     /// What it asks for.
     pub fn demands(self) -> &'static str {
         match self {
-            Profile::Tutorial => "nothing; a second medium keeps a pulled cable from making two owners",
-            Profile::Default => "two media on different cables, and processors that are never kept from heart for 2 s",
+            Profile::Tutorial => "nothing; a second link keeps a pulled cable from causing a split brain",
+            Profile::Default => "two links on different cables, and processors that are never kept from heart for 2 s",
             Profile::Fast => {
                 "two media (a serial line needs 460,800 baud), real-time rights for heart (`realtime on`), machines of your \
                  own that are never paused, and a network that never loses a beat for 0.03 s; addresses outlive the verdict \
@@ -101,12 +101,12 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surro
     let fit = file.media.iter().map(|medium| &medium.value).filter(|medium| keeps_up(medium, 0, timing));
     let links: BTreeSet<LinkName> = fit.map(Medium::link).collect();
     if links.len() < 2 {
-        let message = "`#@ profile fast` needs two media on different cables that are fast enough for it";
+        let message = "`#@ profile fast` needs two links on different cables that are fast enough for it";
         let diagnostic = page.at(Severity::Error, "profile-needs-links", span, message);
         found.push(
             diagnostic
                 .label("one lost cable would be a dead node within 0.03 s")
-                .note("add a medium (bcast, ucast, or serial with `baud 460800`), or write `#@ profile default`"),
+                .note("add a link (bcast, ucast, or serial with `baud 460800`), or write `#@ profile default`"),
         );
     }
     if !file.realtime.enabled {

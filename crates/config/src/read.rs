@@ -144,7 +144,7 @@ fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>)
     if file.media.is_empty() && !file.media_tried {
         found.push(no_medium(page, around));
     } else if file.media.is_empty() && !found.iter().any(|d| d.severity == Severity::Error) {
-        let message = "no line of ha.cf opens a medium on this machine";
+        let message = "no line of ha.cf opens a link on this machine";
         let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message);
         found.push(diagnostic.note("each `ucast` line names an address of this machine; the other node's is missing"));
     }
@@ -157,9 +157,9 @@ fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>)
 }
 
 fn no_medium(page: Page<'_>, around: &Surroundings) -> Diagnostic {
-    let message = "ha.cf opens no medium: the nodes cannot hear each other";
+    let message = "ha.cf opens no link: the nodes cannot hear each other";
     let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message)
-        .note("the media are bcast, mcast, mcast6, ucast, ucast6 and serial; two of them on different cables are best");
+        .note("the kinds of link are bcast, mcast, mcast6, ucast, ucast6 and serial; two of them on different cables are best");
     let Some(device) = around.interfaces.iter().find(|i| i.has_others && i.has_broadcast).map(|i| &i.name) else {
         let alone = "on none of the network interfaces that are here now can another machine be";
         let diagnostic = if around.interfaces.is_empty() { diagnostic } else { diagnostic.note(alone) };
@@ -194,7 +194,7 @@ fn file(source: &Result<SourceFile, Unreadable>, kind: FileKind, found: &mut Vec
     let diagnostic = Diagnostic::of_file(Severity::Error, code, kind, path, message);
     found.push(match (why, kind) {
         (Why::Absent, FileKind::HaCf) => {
-            diagnostic.note("it names the nodes, the media and the times; the directory is chosen with --config-dir")
+            diagnostic.note("it names the nodes, the links and the times; the directory is chosen with --config-dir")
         }
         (Why::Absent, FileKind::Haresources) => diagnostic
             .note("it says which node runs what, the same on all nodes")

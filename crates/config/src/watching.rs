@@ -140,7 +140,7 @@ pub(crate) fn time(text: &str) -> Result<Duration, Bad> {
 
 /// `3/10m`.
 pub(crate) fn retries(text: &str) -> Result<Retries, Bad> {
-    let form = "so many restarts within a time, as 3/10m";
+    let form = "a number of restarts within a time, as 3/10m";
     let (count, within) = text.split_once('/').ok_or(form)?;
     let count: u32 = count.parse().map_err(|_| form)?;
     if count > 1000 {

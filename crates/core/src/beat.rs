@@ -43,7 +43,8 @@ pub struct Beat {
     /// For whom the sender waits beyond its dead time because of such a word. Version 3.
     #[serde(default)]
     pub waits: Vec<Waits>,
-    /// Whom the sender reaches outside the cluster, while the two nodes miss each other on a network. Version 4.
+    /// The neighbours that the sender reaches outside the cluster, while the two nodes miss each other on a
+    /// network. Version 4.
     #[serde(default)]
     pub outlook: Option<Outlook>,
     /// Which groups are left alone for maintenance, and for how long. Version 4.

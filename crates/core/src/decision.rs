@@ -14,7 +14,7 @@ pub struct Decision {
     /// When an operator asked for it on this node.
     #[serde(default)]
     pub asked: Option<Moment>,
-    /// Whose silence, release or goodbye allowed a start.
+    /// The node whose silence, release or goodbye allowed a start.
     #[serde(default)]
     pub from: Option<NodeName>,
     /// When that node was first heard to let it go.

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// How long Heartbeat waits before it takes what nobody claims, and for the answer to a standby request (7.2).
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// So often a node that found its half held introduces itself again.
+/// How often a node that found its half held introduces itself again.
 const INTRODUCTIONS: u8 = 3;
 
 /// How far we have come in joining (8.2).

@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// So much at once, with a pause after it: 200 kB a second.
+/// The bytes read between two pauses: 200 kB a second.
 const PIECE: usize = 4096;
 const PAUSE: Duration = Duration::from_millis(20);
 /// What the kernel keeps for a slow reader; with more of it the server would be done long before its client.
 const BUFFER: usize = 32 * 1024;
-/// Silence for so long is the end.
+/// A silence this long ends the download.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// A download under way.

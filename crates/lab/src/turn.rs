@@ -1,4 +1,4 @@
-//! Whose turn it is: machines of the lab wait more than they compute, so as many live side by side as the processors bear.
+//! Turns for tests: machines of the lab wait more than they compute, so as many live side by side as the processors bear.
 //! Not here: what is done with them.
 
 use std::cell::Cell;
@@ -42,7 +42,7 @@ static CHANGED: Condvar = Condvar::new();
 static DOOR: Mutex<()> = Mutex::new(());
 
 thread_local! {
-    /// Turns that this thread has: who has one does not wait for another.
+    /// Turns that this thread has: a thread with one does not wait for another.
     static MINE: Cell<usize> = const { Cell::new(0) };
 }
 

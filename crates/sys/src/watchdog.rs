@@ -38,7 +38,7 @@ pub enum Flaw {
     Missing,
     #[error("is no watchdog device: nothing restarts this machine when it hangs")]
     Other,
-    #[error("is a pipe: whoever reads it sees what a device would get, and nothing restarts this machine")]
+    #[error("is a pipe: its reader sees what a device would get, and nothing restarts this machine")]
     Pipe,
     #[error("is in use by systemd, which restarts this machine itself when it hangs")]
     Systemd,

@@ -23,8 +23,7 @@ pub enum ToHands {
     /// Always first: what to run by.
     Begin(Box<Begin>),
     Errand(Errand),
-    /// Ask within so many milliseconds whether the machine of a node is there, by its own addresses; `Reply::Examined` comes
-    /// back.
+    /// Ask within the given time whether the machine of a node is there, by its own addresses; `Reply::Examined` comes back.
     Examine {
         node: NodeName,
         addresses: Vec<IpAddr>,
@@ -117,21 +116,22 @@ pub enum Errand {
         groups: Vec<GroupId>,
         since_ns: u64,
     },
-    /// Maintenance: so many seconds after that moment nothing of these groups is stopped should heart end without a word, and
-    /// their addresses stay. Said before each `Keep`; no groups: it is over.
+    /// Maintenance: for the given time from that moment, these groups keep running and keep their addresses, even if heart
+    /// ends without a word. Said before each `Keep`; no groups: it is over.
     Maintain {
         groups: Vec<GroupId>,
         since_ns: u64,
         lifetime_s: u32,
     },
-    /// Heart ends and comes back: the addresses of these groups may stay for so many seconds after that moment, and `End`
+    /// Heart ends and comes back: the addresses of these groups may stay for the given time after that moment, and `End`
     /// follows. Everything runs on.
     Leave {
         groups: Vec<GroupId>,
         since_ns: u64,
         lifetime_s: u32,
     },
-    /// Ask the wire within so many milliseconds who has the addresses of a group; `Reply::Probed` comes back.
+    /// Ask the wire within the given time which machines have the addresses of a group; `Reply::Probed` comes
+    /// back.
     Probe {
         group: GroupId,
         span_ms: u64,
@@ -148,7 +148,7 @@ pub struct Begin {
     #[serde(default)]
     pub config_dir: Option<std::path::PathBuf>,
     pub log: LogTarget,
-    /// Who this node is and the generation in force, to keep on disk.
+    /// The identity of this node and the generation in force, to keep on disk.
     pub life: (Uuid, Generation),
     /// Process id of heart, for log lines.
     pub heart_pid: u32,
@@ -207,12 +207,12 @@ pub enum ToHeart {
     ReadKeys,
     /// The answer to `Hello`.
     Here,
-    /// So many lines of the recording could not be written; begin a new file.
+    /// `lost` lines of the recording could not be written; begin a new file.
     RecordAgain { lost: u64 },
 }
 
 /// Takes all whole lines out of what came from hands; what follows the last newline stays. `None` when a line is senseless
-/// or too long: whoever writes that is of no use.
+/// or too long: a hands that writes that is of no use.
 pub fn take_lines(incoming: &mut Vec<u8>) -> Option<Vec<ToHeart>> {
     let whole = incoming.iter().rposition(|b| *b == b'\n').map_or(0, |last| last + 1);
     let lines = incoming.get(..whole).unwrap_or_default().split_inclusive(|b| *b == b'\n');

@@ -30,7 +30,7 @@ mod text;
 mod time;
 mod verdict;
 
-/// As `packaging/version.sh` says it, which whoever builds a package or an installation hands to the compiler.
+/// The version from `packaging/version.sh`, which packaging hands to the compiler.
 const VERSION: &str = match option_env!("SYSTOLE_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),

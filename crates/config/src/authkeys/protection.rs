@@ -30,7 +30,7 @@ impl Protection {
 
     /// A warning of one line, if any sender on the network can pose as a node: why, and what to do.
     pub fn open(&self) -> Option<String> {
-        const WHO: &str = "whoever can send to this network can move or stop the service";
+        const WHO: &str = "any sender on this network can move or stop the service";
         if self.signs.method == Method::Crc {
             return Some(format!(
                 "crc (key {}) protects nothing: {WHO}; `systole check` says how to change to sha1",

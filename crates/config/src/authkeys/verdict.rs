@@ -57,7 +57,7 @@ pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnost
 
 /// crc signs, or is one more beside a crc that does.
 fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Diagnostic {
-    let message = "crc protects nothing: whoever can send to this network can move or stop the service";
+    let message = "crc protects nothing: any sender on this network can move or stop the service";
     let active = key.index == ring.active;
     let label = if active { "a check sum, no key" } else { "accepted too, although another key signs" };
     let diagnostic = at(page, Severity::Warning, "crc", span, message).label(label);
@@ -79,7 +79,7 @@ fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Di
 
 fn crc_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
     let message = format!(
-        "key {} (crc) is accepted beside key {} ({}): whoever can send to this network can still move or stop the service",
+        "key {} (crc) is accepted beside key {} ({}): any sender on this network can still move or stop the service",
         key.index, signs.index, signs.method
     );
     at(page, Severity::Warning, "crc-accepted", span, message)
@@ -130,10 +130,8 @@ fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnos
         }
         let twin = keyed.iter().take(position).find(|(other, _)| other.secret() == key.secret());
         if let Some((twin, _)) = twin {
-            let message = format!(
-                "keys {} and {} have the same secret: whoever learned the one knows the other",
-                twin.index, key.index
-            );
+            let message =
+                format!("keys {} and {} have the same secret: if one leaks, so does the other", twin.index, key.index);
             found.push(at(page, Severity::Warning, "same-secret", span, message).note(MAKE_KEY));
         }
     }

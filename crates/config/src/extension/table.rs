@@ -112,7 +112,7 @@ pub const EXTENSIONS: &[Extension] = &[
         Place::Services,
         "retries",
         "#@ retries 3/10m",
-        "so many restarts within that time, then the group moves; `0/10m`: the first failure moves it",
+        "this many restarts within that time, then the group moves; `0/10m`: the first failure moves it",
     ),
     free(
         Place::Services,

@@ -32,7 +32,7 @@ impl Parser<'_> {
 
     fn add(&mut self, value: Medium, span: Range<usize>) {
         if self.file.media.iter().any(|m| m.value == value) {
-            self.warn("medium-twice", &span, "this medium was already given; once is enough");
+            self.warn("medium-twice", &span, "this link was already given; once is enough");
         } else {
             self.file.media.push(Spanned { value, span });
         }
@@ -50,7 +50,7 @@ impl Parser<'_> {
             _ => false,
         };
         if self.file.media.iter().any(|m| other(&m.value)) {
-            self.warn("too-late", &word.span, "`udpport` counts only for the media after it; move it before them");
+            self.warn("too-late", &word.span, "`udpport` counts only for the links after it; move it before them");
         }
     }
 

@@ -102,7 +102,7 @@ impl Cluster {
             return group.failures.barred_until(&group.settings.retries);
         };
         let id = group.settings.id;
-        // One whose present word waits to be believed may serve it.
+        // A peer whose newest message is not believed yet may run the group.
         let may_take = |p: &Peer| is_unknown(p) || p.candidate.is_some() || p.is_fit(id);
         let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
         let had_it_last = group.epochs.held >= group.epochs.known;

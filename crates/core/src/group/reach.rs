@@ -12,7 +12,8 @@ use std::time::Duration;
 pub(crate) struct Reach {
     /// Since when somebody else reaches more.
     since: Option<Moment>,
-    /// So much more was known when it came here all the same: an operator sent it, and is not contradicted.
+    /// The other node's lead in ping nodes when an operator sent the group here. That much does not move it
+    /// back.
     accepted: u16,
     /// How often it was moved for this lately, here or away, and when last.
     moves: u32,

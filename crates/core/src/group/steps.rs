@@ -11,7 +11,7 @@ use crate::output::GroupChange;
 use crate::time::Moment;
 use std::time::Duration;
 
-/// Of what a node found during maintenance.
+/// The failure of a group that was found partly running during maintenance.
 const IN_PART: &str = "parts of it do not run";
 
 impl Group {

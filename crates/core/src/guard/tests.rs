@@ -224,7 +224,7 @@ fn s12_an_old_or_repeated_beat_changes_nothing_that_is_known() {
     let mut guard = guard(&[(name("a"), Generation(LIFE), Sequence(10))]);
     let left = Output::Tell(Event::PeerLeft { node: name("a") });
     hears(&mut guard, 0, beat("a", LIFE, 10, ClaimState::Running, &[]));
-    assert_eq!(start(&mut guard, 1), Ok(()), "a recording of before this node was started");
+    assert_eq!(start(&mut guard, 1), Ok(()), "a recording from before this node was started");
     hears(&mut guard, 2, beat("a", LIFE, 12, ClaimState::Running, &[]));
     assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE, 12)]))).is_none());
     for (life, number) in [(LIFE, 12), (LIFE, 12), (LIFE - 1, 900)] {

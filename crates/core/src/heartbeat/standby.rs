@@ -12,7 +12,8 @@ use std::time::Duration;
 
 /// How long Heartbeat grants the scripts of a standby (7.2).
 const SCRIPTS: Duration = Duration::from_secs(3600);
-/// So late an offer can still be answered: Heartbeat reads at its own keepalive, and drops the offer after [`PATIENCE`].
+/// The time within which an offer can be answered: Heartbeat reads at its own keepalive, and drops the offer after
+/// [`PATIENCE`].
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// How far a handover has come. The halves are those that change hands.

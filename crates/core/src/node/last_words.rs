@@ -10,8 +10,8 @@ use crate::node::Course;
 use crate::node::speaking::GOODBYES;
 use crate::time::ms;
 
-/// So far above our newest number: more than heart says until it gives out the next last words, and so little that
-/// nobody takes it for a leap (peer/candidate.rs).
+/// The distance above our newest number. It is more than heart sends before its next last words, and too little to
+/// look like a leap (peer/candidate.rs).
 const AHEAD: u64 = 64;
 
 impl Cluster {
@@ -37,7 +37,8 @@ impl Cluster {
     fn last_status(&self) -> Body {
         let mut claims: Vec<_> = self.groups.iter().map(|g| g.claim(Fitness::Unable)).collect();
         for claim in claims.iter_mut().filter(|claim| claim.state != ClaimState::Idle) {
-            // Not an orderly end: who restarts and dies again and again with a group shall not get it each time.
+            // Not an orderly end: a node that restarts and dies again and again with a group shall not get it
+            // each time.
             if claim.state.runs() {
                 claim.fitness = Fitness::Failed;
             }

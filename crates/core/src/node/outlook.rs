@@ -1,5 +1,5 @@
-//! Whom the world still sees, where the two nodes have lost each other on a network and beats come another way: each has the
-//! neighbours there asked, the router above all, and both compare. So a dead router or a sleeping client starts nothing.
+//! Finds the node that clients still reach, when the two miss each other on one network but have another link. Each probes
+//! the neighbours there, above all the router, and both compare. So a dead router or a sleeping client starts nothing.
 //! Not here: asking them (systole, hands), what a difference moves (group/reaching.rs).
 
 use crate::beat::{Outlook, Seen};

@@ -108,8 +108,8 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> Progress {
     }
 }
 
-/// Whom it was to go to could not take it any more, or nothing is on its way: another command for it has failed. (What is agreed
-/// with a Heartbeat has no such order.)
+/// Its target node could not take it any more, or nothing is on its way: another command for it has failed. (What is agreed with
+/// a Heartbeat has no such order.)
 fn lost_target(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let target = group.ordered_to().and_then(|to| cluster.peers.get(to));

@@ -33,8 +33,8 @@ pub(crate) fn lifetime_s(wait: Duration) -> u32 {
     u32::try_from(sure.as_secs().max(1)).unwrap_or(u32::MAX)
 }
 
-/// The next daemon comes within that time, and has to find the addresses. Where nobody is heard they stay for this long at least: who
-/// lives all the same finds them answered, as whatever runs by `#@ probe off` keeps this node from ending.
+/// The next daemon comes within that time, and has to find the addresses. If no peer is heard, they stay at least this long. A peer
+/// that is alive after all gets answers to its probes; with `#@ probe off` a running group keeps this node from ending.
 const NEXT_COMES_WITHIN_S: u32 = 5;
 
 fn seconds(span: Duration) -> String {
@@ -178,7 +178,7 @@ impl Cluster {
         self.asks.restart.as_ref().map(|restart| ms32(restart.within))
     }
 
-    /// Whom this node waits for, as its beats say.
+    /// The peers that this node waits for, as its beats say.
     pub(crate) fn waits(&self) -> Vec<Waits> {
         let of = |peer: &Peer| {
             let away = peer.away.filter(|away| away.life == peer.life.generation)?;

@@ -1,4 +1,4 @@
-//! Whose pulse is taken, and what is remembered and shown of it.
+//! Which peer's pulse is taken, and what is remembered and shown of it.
 //! Not here: its pace (pulse.rs of the crate), when a missing one is a verdict (signs.rs).
 
 use super::signs::is_line;

@@ -40,7 +40,7 @@ impl Report {
         Report { rows: Vec::new(), script: Arc::clone(&self.script), ..*self }
     }
 
-    /// Of what this step needs and another one tells.
+    /// A silent report, for preparations that another step reports.
     pub fn unheard(&self) -> Report {
         Report { heard: false, ..self.beside() }
     }

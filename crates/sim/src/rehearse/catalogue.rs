@@ -135,7 +135,7 @@ impl List<'_> {
         let what = format!("both processes of {name} are killed, and nobody starts them again");
         self.one(other, Act::KillBoth { node, back_ms: None }, what, None);
         let acts = self.others(node).map(|from| trouble(Trouble::FilteredTo { from, to: node })).collect();
-        let what = format!("no beat reaches {name} on any medium, and it is heard");
+        let what = format!("no beat reaches {name} on any link, and it is heard");
         self.add(other, format!("deaf {name}"), what, acts, None);
     }
 
@@ -174,7 +174,7 @@ impl List<'_> {
         // Of two nodes, one cut off from the other is the other cut off from the one.
         for node in 0..if self.plan.count() == 2 { 1 } else { self.plan.count() } {
             let what = if self.plan.count() == 2 {
-                "no beat gets through on any medium, clients reach both nodes".into()
+                "no beat gets through on any link, clients reach both nodes".into()
             } else {
                 format!("no beat of or to {} gets through, clients reach it", self.name(node))
             };

@@ -240,7 +240,7 @@ fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, String> {
     };
     let link = |name: &str| {
         let found = plan.links.iter().position(|(l, _)| &*l.0 == name);
-        found.ok_or_else(|| format!("{name} is no medium of this cluster"))
+        found.ok_or_else(|| format!("{name} is no link of this cluster"))
     };
     if let [word, name, key] = *words
         && let Some((misdeed, _)) = MISDEEDS.iter().find(|(_, known)| *known == word)

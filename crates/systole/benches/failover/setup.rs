@@ -43,7 +43,7 @@ pub struct Setup {
     pub failback: bool,
     /// Ethernet and, where the product knows it, a serial line; or Ethernet alone.
     pub serial: bool,
-    /// The client is a ping node: who reaches it serves.
+    /// The client is a ping node: the node that reaches it serves.
     pub ping: bool,
     /// A week without an incident is on record.
     pub quiet_week: bool,

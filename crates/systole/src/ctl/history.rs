@@ -87,7 +87,7 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
     text
 }
 
-/// Whose part is missing, and whose clock differs.
+/// Remarks on nodes whose history is missing, or whose clock differs.
 pub fn remarks(stories: &Stories) -> impl Iterator<Item = String> {
     stories.iter().filter_map(|(node, story)| match story {
         StoryOf::Unknown { why } => Some(format!("missing is the part of {node}: {}", clean(why, 1000))),

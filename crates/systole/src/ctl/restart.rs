@@ -29,8 +29,8 @@ const LOOK: Duration = Duration::from_millis(20);
 /// What `restart` takes.
 #[derive(Debug, Clone, Args)]
 pub struct RestartArgs {
-    /// The daemon is there again within so many seconds, 60 and initdead at most; later the other node takes over
-    /// [default: 30, or initdead]
+    /// The daemon is there again within this many seconds, 60 and initdead at most; later the other node takes
+    /// over [default: 30, or initdead]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
     within: Option<u32>,
 }

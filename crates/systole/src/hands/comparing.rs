@@ -23,12 +23,13 @@ use tokio::time::{Instant, timeout};
 const PART: usize = 900;
 /// More than that is not told: a thousand groups stay well below.
 const PARTS_MAX: usize = 400;
-/// So long is waited for a part before it is asked for again, and so often.
+/// The wait for a part before it is requested again, and the number of tries.
 const WITHIN: Duration = Duration::from_millis(300);
 const TIMES: usize = 5;
 /// Between two parts, for the sake of heart.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Questions that are answered within a minute, whoever asks: recorded ones could be said again and again.
+/// The most questions answered in a minute, from all senders together: recorded ones could be replayed
+/// without end.
 const ANSWERS: (usize, Duration) = (800, Duration::from_secs(60));
 /// Parts of the history are asked for by numbers from here on: a version that has none answers no such question.
 const HISTORY: u16 = 0x8000;
@@ -36,7 +37,7 @@ const HISTORY: u16 = 0x8000;
 const CLOCK: u16 = HISTORY - 1;
 /// Histories that are being told; a further question about an older one gets the present one.
 const TELLING: usize = 4;
-/// Answers that wait for whoever asked.
+/// The most answers that wait to be collected.
 const WAITING: usize = 16;
 
 /// Both sides of it.

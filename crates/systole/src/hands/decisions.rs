@@ -21,7 +21,8 @@ const FILE: &str = "decisions";
 const PAUSE: Duration = Duration::from_secs(1);
 /// Records kept of each group: the last takeover, and what came before it.
 const KEPT: usize = 6;
-/// Of one decision: refusals before it, and stages. A group has few services; what is beyond is not told.
+/// The most refusals and stages that one decision keeps. A group has few services; what is beyond is not
+/// told.
 const REFUSED: usize = 4;
 const STAGES: usize = 64;
 

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 const PERIOD: Duration = Duration::from_secs(1);
 /// What takes longer is no answer.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// So much of a page is read to its end: some servers complain of a client that hangs up before it.
+/// A page up to this size is read to its end: some servers complain if a client hangs up earlier.
 const PAGE_MAX: u64 = 64 * 1024;
 
 /// Other words for the same answer are told this often at most: a program may say something new each time.

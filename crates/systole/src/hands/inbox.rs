@@ -68,12 +68,12 @@ pub struct Inbox {
     pub unfinished: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
     pub reports: UnboundedReceiver<Report>,
-    /// For whoever asks for the status.
+    /// The findings that a status request reads.
     pub found: watch::Sender<Picture>,
     /// What other nodes ask about the configuration, and what they answer.
     pub comparing: Arc<Comparing>,
     pub proves: Arc<Proves>,
-    /// Who else is on the networks.
+    /// The other machines on the networks.
     pub neighbours: Neighbours,
     pub history: Arc<History>,
     pub notices: Notices,
@@ -220,7 +220,7 @@ impl Inbox {
         None
     }
 
-    /// Whoever wants to know what happens hears it here.
+    /// Passes an event to all its listeners.
     fn tell(&mut self, at_ms: u64, event: &Event) {
         self.log.tell(at_ms, event);
         self.hooks.told(event);

@@ -97,7 +97,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Who runs the resources.
+/// Makes the executor, which runs the resources.
 fn executor(begin: &Begin, reports: mpsc::UnboundedSender<Report>) -> impl Work + use<> {
     let around = executor::Surroundings { run_dir: Some(begin.run_dir.clone()), ..Default::default() };
     executor::Executor::with(&begin.configuration, reports, &around)

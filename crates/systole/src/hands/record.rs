@@ -20,8 +20,8 @@ const QUEUE: usize = 512;
 const STACK: usize = 128 * 1024;
 /// Bytes of one write.
 const BATCH: usize = 64 * 1024;
-/// Older files make room for a new one: with it there are at most so many of them, and so many bytes (heart ends a
-/// file at 16 MiB).
+/// Old files are deleted to keep within this number of files and bytes, the new file included (heart ends a file
+/// at 16 MiB).
 const FILES: usize = 32;
 const BYTES: u64 = 48 << 20;
 /// Between two tries on a disk that is full or broken.

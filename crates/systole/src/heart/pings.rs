@@ -151,8 +151,9 @@ impl Host {
     }
 }
 
-/// Whose answer it is: byte for byte what was sent lately under that number, by a host that it was sent to. So digest,
-/// name and kind are right without being looked at, and nothing said earlier can be played back.
+/// Finds the ping node that answered. The answer must repeat, byte for byte, a recent ping of that number, and come
+/// from a host that it was sent to. So digest, name and kind are right without being looked at, and nothing said
+/// earlier can be played back.
 fn accept<'t>(
     rounds: &VecDeque<Round>,
     targets: &'t mut [Target],

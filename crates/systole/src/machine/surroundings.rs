@@ -160,7 +160,7 @@ fn watchdogs(sources: &Sources) -> BTreeMap<PathBuf, (String, String)> {
     paths.filter_map(flaw).collect()
 }
 
-/// Whom mail can be written to without an `@`: users and aliases.
+/// The mail recipients that need no `@`: users and aliases.
 fn recipients() -> Vec<String> {
     let names = |path: &str| -> Vec<String> {
         let text = fs::read_to_string(path).unwrap_or_default();

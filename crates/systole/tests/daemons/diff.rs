@@ -1,5 +1,5 @@
 //! `systole diff` with real daemons on two machines of the lab: what differs is shown on either node, also while the files
-//! differ; who does not answer is said so; and no beat is late for it.
+//! differ; a node that does not answer is named; and no beat is late for it.
 //! Not here: losses and limits (hands, comparing).
 use crate::pair::{HARESOURCES, Member, pair, write};
 use std::fmt::Write as _;

@@ -23,7 +23,7 @@ fn mend(pair: &Pair) {
     }
 }
 
-/// All beats are filtered for so long: no second master, and `status` says why.
+/// All beats are filtered for `span`: no second master, and `status` says why.
 fn filtered_for(span: Duration) {
     filtered_on(pair("on", HARESOURCES), span);
 }

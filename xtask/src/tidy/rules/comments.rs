@@ -8,7 +8,7 @@ use crate::tidy::finding::Finding;
 use crate::tidy::source::{Source, has_word};
 use crate::tidy::tree::{File, Tree};
 
-const WHY: &str = "whoever reads the code cannot look it up";
+const WHY: &str = "a reader of the code cannot look it up";
 /// Names of papers that lie nowhere in the repository.
 const PAPERS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
 

@@ -18,7 +18,7 @@ fn with_clients_on(interface: &'static str) -> World {
     world
 }
 
-/// The machine of a refuses what b sends, for so long.
+/// The machine of a refuses what b sends, for `span`.
 fn refuse(world: &mut World, span: Duration) {
     for _ in 0..span.as_millis() / 20 {
         world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });

@@ -1,4 +1,4 @@
-//! Silence and the wire: who has the address is asked before silence counts, and costs a true takeover nothing.
+//! Silence and the wire: the address is probed before silence counts, which costs a true takeover nothing.
 
 use super::world::{World, millis, name, secs};
 use crate::output::GroupChange;

@@ -27,7 +27,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
         text.push_str(&format!("          it needs: {}\n", profile.demands()));
     }
     for medium in &configuration.media {
-        text.push_str(&format!("  medium  {medium}\n"));
+        text.push_str(&format!("  link    {medium}\n"));
     }
     for ping in &configuration.pings {
         let hosts = if ping.group { format!(": any of {}", ping.hosts.join(", ")) } else { String::new() };

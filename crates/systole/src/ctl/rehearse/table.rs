@@ -9,9 +9,9 @@ use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Sta
 /// The number of pairs shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
 const HEADINGS: [(Kind, &str); 4] = [
-    (Kind::Path, "One path: a cable, a switch, a medium, one direction of it"),
+    (Kind::Path, "One path: a cable, a switch, a link, one direction of it"),
     (Kind::Unwatched, "The same while no daemon runs on the machine that serves"),
-    (Kind::Other, "One machine, daemon or agent, or all media at once"),
+    (Kind::Other, "One machine, daemon or agent, or all links at once"),
     (Kind::Planned, "Asked for"),
 ];
 

@@ -36,7 +36,7 @@ fn the_table_of_a_cable() {
     let page = table::page(&rehearsal, false);
     let (table, _) = page.rsplit_once("\n\n").unwrap();
     let expected = "\
-One path: a cable, a switch, a medium, one direction of it
+One path: a cable, a switch, a link, one direction of it
   fault                     what happens     outage  two holders
   silent /dev/ttyS0         alpha serves on  0 s     0 s
   deaf alpha on /dev/ttyS0  alpha serves on  0 s     0 s

@@ -115,7 +115,7 @@ pub struct Object<'a> {
     age_ms: u64,
     troubles: Vec<&'a str>,
     protection: Option<Protected<'a>>,
-    /// Who else answers for addresses of this node, or for everybody's.
+    /// Other machines that answer for addresses of this node, or for all addresses.
     rivals: Vec<Rival>,
     /// Routes that this node had and has no more.
     lost_routes: Vec<LostRoute>,

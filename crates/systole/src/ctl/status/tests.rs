@@ -327,8 +327,8 @@ fn what_frames_prove_is_one_line_of_the_page_and_an_object_of_the_json() {
     let (sha1, crc) = (key(2, Method::Sha1), key(1, Method::Crc));
     for (signs, accepted, line, open) in [
         (&sha1, vec![], "    frames are signed with sha1 (key 2)\n", false),
-        (&crc, vec![], "  ! crc (key 1) protects nothing: whoever can send to this network", true),
-        (&sha1, vec![crc.clone()], "  ! crc (key 1) is accepted beside sha1: whoever can send to this network", true),
+        (&crc, vec![], "  ! crc (key 1) protects nothing: any sender on this network", true),
+        (&sha1, vec![crc.clone()], "  ! crc (key 1) is accepted beside sha1: any sender on this network", true),
     ] {
         let protection = Protection { signs: signs.clone(), accepted };
         let text = page(&status(), 0, &[], Some(&protection), false);

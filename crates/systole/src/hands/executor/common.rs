@@ -81,7 +81,8 @@ impl Commons {
         placed(group, members).filter_map(|(at, resource)| Some((at, Arc::clone(self.get(resource)?)))).collect()
     }
 
-    /// Nobody starts or stops any of them while the value lives: who needs them is not known before every group was looked at.
+    /// Nobody starts or stops any of them while the value lives: which groups need them is not known before every group was
+    /// looked at.
     pub async fn stand_still(&self) -> Vec<OwnedMutexGuard<()>> {
         let mut all = Vec::new();
         for common in self.0.values() {

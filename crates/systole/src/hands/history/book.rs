@@ -10,7 +10,7 @@ use systole_core::NodeName;
 /// Stands for the group in a sentence.
 pub const GROUP: &str = "\u{fffc}";
 const KEPT: usize = 400;
-/// Of one sentence, in bytes.
+/// The longest sentence, in bytes.
 const TEXT: usize = 300;
 /// An entry takes further groups for this long after the last one.
 const TOGETHER_MS: u64 = 5000;

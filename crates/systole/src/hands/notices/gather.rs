@@ -22,7 +22,7 @@ const EVENTS: usize = 2048;
 const LINES: usize = 40;
 /// More groups than this with the same event share a line.
 const APART: usize = 3;
-/// Of one sentence, in bytes.
+/// The longest sentence, in bytes.
 const TEXT: usize = 600;
 
 /// An event with its moment, and its sentence.

@@ -200,7 +200,7 @@ impl Ledger {
                 _ => None,
             };
             let told = ["down", "back"].iter().any(|state| telling.tells(&subject, state));
-            // Of what is down, that is told at the beginning and each hour, and nothing between.
+            // A group that is down is reported at the beginning and every hour, and not in between.
             if told || down.is_none() && (taken_over && news || lately.at.len() < FEW) {
                 lately.at.push_back(now.at);
                 telling.batch.append(std::mem::take(&mut lately.held));

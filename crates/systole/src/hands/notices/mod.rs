@@ -69,7 +69,7 @@ enum News {
     Elsewhere(Vec<u32>),
 }
 
-/// Who is told.
+/// The receivers of notices.
 #[derive(Debug, Clone)]
 pub struct Ways {
     all: Arc<Vec<Way>>,

@@ -59,7 +59,7 @@ fn change(pair: &mut Pair, name: &str, new: Kind) {
     pair.calm();
 }
 
-/// Whose pages the client saw, one after the other.
+/// The nodes whose pages the client saw, in order.
 fn moves(pair: &Pair, from: Instant) -> Vec<String> {
     pair.prober.look(|seen| {
         let good = seen.answers.iter().filter(|answer| answer.asked > from).filter_map(|answer| answer.who.clone());

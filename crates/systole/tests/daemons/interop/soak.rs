@@ -31,7 +31,7 @@ pub fn soak(kinds: Kinds) {
     pair.done(&["lost packet(s) for", "Late heartbeat"]);
 }
 
-/// `owner` keeps what it has for so long, and both keep answering.
+/// `owner` keeps what it has for `long`, and both keep answering.
 fn rest(pair: &Pair, owner: &str, long: Duration) {
     let from = Instant::now();
     let mut looked = Instant::now();

@@ -1,4 +1,4 @@
-//! ipfail beside a Heartbeat: who reaches fewer ping nodes gives up, once it is sure.
+//! ipfail beside a Heartbeat: the node that reaches fewer ping nodes gives up, once it is sure.
 //! Not here: sending pings.
 
 use super::*;
