@@ -6,6 +6,7 @@ mod circles;
 mod comments;
 mod docs;
 mod mutants;
+mod phrases;
 mod purity;
 mod roots;
 mod shape;
@@ -23,6 +24,7 @@ pub fn all(tree: &Tree) -> Vec<Finding> {
         comments::check,
         docs::check,
         mutants::check,
+        phrases::check,
         purity::check,
         roots::check,
         shape::check,
