@@ -125,6 +125,9 @@ impl World {
             }
             weather => self.weather_turns(weather, on),
         }
+        if matches!(trouble, Trouble::Carrier { .. } | Trouble::Port { .. }) {
+            self.leaders_change();
+        }
     }
 
     fn fork_fails(&mut self, node: usize, on: bool) {

@@ -52,15 +52,19 @@ impl World {
     /// Machines come and go: what has no leader gets one.
     pub(crate) fn leaders_change(&mut self) {
         for group in self.following() {
-            let works = self.leaders[group].node.is_some_and(|node| self.may_lead(node));
+            let works = self.leaders[group].node.is_some_and(|node| self.may_lead(node, group));
             if !works {
                 self.choose(group, None, self.election());
             }
         }
     }
 
-    fn may_lead(&self, index: usize) -> bool {
-        self.nodes[index].view.powered && self.nodes[index].frozen.is_none()
+    /// A leader that is cut from the network of its clients cannot renew its lease, so the application chooses another.
+    fn may_lead(&self, index: usize, group: usize) -> bool {
+        let interfaces = &self.plan.groups()[group].interfaces;
+        let needed = |link: &usize| interfaces.iter().any(|name| **name == *self.links[*link].0.0);
+        let reached = (0..self.links.len()).filter(needed).all(|link| self.is_reached(index, link));
+        reached && self.nodes[index].view.powered && self.nodes[index].frozen.is_none()
     }
 
     /// After that time it leads there, or where it can; until then nowhere.
@@ -74,7 +78,7 @@ impl World {
 
     /// Somebody moves it, as by `patronictl switchover`.
     pub(crate) fn switch_over(&mut self, group: usize, to: usize) {
-        if self.follows(group) && self.leaders[group].node.is_some_and(|node| node != to) && self.may_lead(to) {
+        if self.follows(group) && self.leaders[group].node.is_some_and(|node| node != to) && self.may_lead(to, group) {
             self.choose(group, Some(to), SWITCH);
         }
     }
@@ -86,7 +90,7 @@ impl World {
         let preferred = self.plan.groups()[group].nodes.clone();
         let place = |name: &NodeName| self.nodes.iter().position(|node| node.name == *name);
         let mut able = to.into_iter().chain(preferred.iter().filter_map(place));
-        let chosen = able.find(|node| self.may_lead(*node));
+        let chosen = able.find(|node| self.may_lead(*node, group));
         drop(able);
         self.leaders[group].node = chosen;
         self.tell(|w| {

@@ -176,3 +176,13 @@ fn every_act_of_the_catalogue_can_be_written_and_read() {
         assert!(stage.read(&incident.name).is_ok(), "{}", incident.name);
     }
 }
+
+#[test]
+fn a_group_follows_its_leader_away_from_a_dead_cable_or_port() {
+    let follows = "nico.test.local IPaddr2::192.168.1.236/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n";
+    let stage = Stage::set(Plan::from_files(HA_CF, follows).unwrap()).unwrap();
+    for row in some(&stage, &["unplug nico.test.local eth0", "shut-port nico.test.local eth0"]) {
+        let course = row.worst(0).unwrap();
+        assert!(!row.dark() && !row.two_masters() && course.moves == 1, "{}: {course:?}", row.incident.name);
+    }
+}
