@@ -95,3 +95,18 @@ fn each_spelling_of_a_moment() {
     assert_eq!([at.tenth(), at.stamp(" "), at.stamp("0")], ["07:03:04.2", "Nov  2 07:03:04", "Nov 02 07:03:04"]);
     assert_eq!([at.rfc3339(), at.mail()], ["2026-11-02T07:03:04.250-03:30", "2 Nov 2026 07:03:04 -0330"]);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spans_have_at_most_two_units() {
+        let table = [(0, "0.0 s"), (412, "0.4 s"), (9_999, "9.9 s"), (59_999, "59 s"), (125_000, "2 min 5 s")];
+        for (ms, text) in
+            table.into_iter().chain([(7_500_000, "2 h 5 min"), (273_600_000, "3 d 4 h"), (3_600_000, "1 h")])
+        {
+            assert_eq!(span(ms), text);
+        }
+    }
+}

@@ -6,7 +6,6 @@ use super::{Seen, StatusArgs, for_people};
 use crate::protocol::level::Derived;
 use crate::protocol::{Detail, Reply, Service, ServiceState, Told};
 use crate::samples::{status, status_with_ping};
-use crate::time::span;
 use crate::verdict::{troubles, worst};
 use serde_json::json;
 use systole_config::{KeyName, Method, Protection};
@@ -364,15 +363,6 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
     let troubles = seen.troubles();
     for (at, begin) in beginnings.iter().enumerate() {
         assert!(troubles[at].code == 1 && troubles[at].text.starts_with(begin), "{troubles:?}");
-    }
-}
-
-#[test]
-fn spans_have_at_most_two_units() {
-    let table = [(0, "0.0 s"), (412, "0.4 s"), (9_999, "9.9 s"), (59_999, "59 s"), (125_000, "2 min 5 s")];
-    for (ms, text) in table.into_iter().chain([(7_500_000, "2 h 5 min"), (273_600_000, "3 d 4 h"), (3_600_000, "1 h")])
-    {
-        assert_eq!(span(ms), text);
     }
 }
 
