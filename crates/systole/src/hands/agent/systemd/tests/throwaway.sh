@@ -25,6 +25,9 @@ mount -t sysfs -o ro sysfs $root/sys
 mount -t tmpfs tmpfs $root/sys/fs/cgroup 2> /dev/null || true
 mount -t cgroup2 cgroup2 $root/sys/fs/cgroup
 mount -t tmpfs tmpfs $root/run
+# A boot empties /tmp before it starts the bus. With a build in this machine's /tmp, that would take longer than a test waits.
+mkdir -p $root/tmp
+mount -t tmpfs tmpfs $root/tmp
 mount -t tmpfs tmpfs $root/dev
 for node in null zero full random urandom tty; do
     : > $root/dev/$node
