@@ -59,6 +59,17 @@ fn what_runs_is_known_from_what_runs() {
     let told =
         |words: &str| assert!(soon(|| status().contains(words)), "never told: {words}\n{}{}", status(), said(&systemd));
     told("container is not watched");
+    let serves = |group: &str| {
+        let row = |line: &str| line.starts_with(&format!("  {group} ")) && line.contains(" on throwaway ");
+        assert!(
+            soon(|| status().lines().any(|line| row(line) && !line.contains("starting"))),
+            "{}{}",
+            status(),
+            said(&systemd)
+        );
+    };
+    // A death during the start is a failed start, which has other words.
+    ["postgresql", "shop", "mariadb", "redis-server"].into_iter().for_each(serves);
 
     for (server, why) in [
         ("postgresql@15-main", "postgresql: postgresql@15-main.service has ended"),
@@ -81,8 +92,7 @@ fn what_runs_is_known_from_what_runs() {
     }
     good(&systemd, "touch /etc/club");
     good(&systemd, "systole cleanup club");
-    let serves = || status().lines().any(|line| line.starts_with("  club ") && line.contains(" on throwaway "));
-    assert!(soon(serves), "{}{}", status(), said(&systemd));
+    ["club", "postgresql"].into_iter().for_each(serves);
 
     // A node that cannot read the data does not serve them, whatever the umbrella says.
     good(&systemd, "chown root /var/lib/postgresql/15/main");
