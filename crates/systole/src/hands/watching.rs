@@ -101,36 +101,19 @@ async fn first_answer(runner: &Runner, at: usize, agent: &Agent) -> Infallible {
 /// The word of the agent on its state, at its interval. Never two at once: the group's turn sees to that.
 async fn ask_now_and_then(runner: &Runner, at: usize, agent: &Agent) -> String {
     let Some(period) = agent.interval().await else { return std::future::pending().await };
-    // A script may know no status, or be slow to know: its "stopped" counts when it has said "running" before.
-    let mut believed = agent.status_is_exact() || runner.memory().said.contains(&at);
     let (mut pause, mut halfway) = (FIRST.min(period), None);
+    if !agent.status_is_exact() && !runner.memory().said.contains(&at) {
+        if let Err(why) = first_word(runner, at, agent, period, &mut halfway).await {
+            return why;
+        }
+        pause = period;
+    }
     loop {
         sleep(pause).await;
         pause = period;
-        let why = match look(runner, at, agent, &mut halfway).await {
-            None => {
-                believed = runner.memory().says(at);
-                continue;
-            }
-            Some(why) if believed => why,
-            Some(why) => {
-                runner.is(at, agent, Some(What::NotWatched));
-                let text = format!("{}: {why}; it is not watched before it says that it runs", agent.word);
-                runner.note(Level::Warn, text);
-                // What never says whether it runs may do something else when it is asked.
-                if !agent.answers() {
-                    agent.leave_alone();
-                    return std::future::pending().await;
-                }
-                while let Some(why) = look(runner, at, agent, &mut halfway).await {
-                    if agent.came_to_nothing(&runner.turn).await {
-                        return why;
-                    }
-                    sleep(period).await;
-                }
-                believed = runner.memory().says(at);
-                continue;
-            }
+        let Some(why) = look(runner, at, agent, &mut halfway).await else {
+            runner.memory().says(at);
+            continue;
         };
         // Once more at once: a single answer may be an accident.
         if let Some(again) = look(runner, at, agent, &mut halfway).await {
@@ -138,6 +121,37 @@ async fn ask_now_and_then(runner: &Runner, at: usize, agent: &Agent) -> String {
         }
         runner.note(Level::Warn, format!("{}: {why}; asked again it says that it runs", agent.word));
     }
+}
+
+/// Waits until it says that it runs. A script may know no status, or be slow to know, so its "stopped" proves nothing before that.
+/// One that said "running" after an earlier start gets as long as a start may take.
+async fn first_word(
+    runner: &Runner,
+    at: usize,
+    agent: &Agent,
+    period: Duration,
+    halfway: &mut Option<Instant>,
+) -> Result<(), String> {
+    let (begun, mut unwatched) = (Instant::now(), Once::default());
+    let limit = Some(agent.start_limit().await).filter(|_| runner.memory().ever_said.contains(&at));
+    sleep(FIRST.min(period)).await;
+    while let Some(why) = look(runner, at, agent, halfway).await {
+        runner.is(at, agent, Some(if limit.is_some() { What::Degraded(why.clone()) } else { What::NotWatched }));
+        if limit.is_none() && unwatched.begins() {
+            runner.note(Level::Warn, format!("{}: {why}; it is not watched before it says that it runs", agent.word));
+        }
+        // What never says whether it runs may do something else when it is asked.
+        if !agent.answers() {
+            agent.leave_alone();
+            return std::future::pending().await;
+        }
+        if limit.is_some_and(|limit| begun.elapsed() >= limit) || agent.came_to_nothing(&runner.turn).await {
+            return Err(why);
+        }
+        sleep(period).await;
+    }
+    runner.memory().says(at);
+    Ok(())
 }
 
 /// `None` when it runs, when nothing can be said because this machine did not run, or when it may be on its way: `halfway` is

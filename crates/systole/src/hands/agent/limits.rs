@@ -58,6 +58,10 @@ impl Agent {
         stated.overruled(self.own.start, self.own.stop, self.own.timeout)
     }
 
+    pub async fn start_limit(&self) -> Duration {
+        self.limits().await.start
+    }
+
     /// A limit of ours has ended the action, so the failure says how to raise that limit.
     pub(super) async fn late(&self, action: Action, why: Failure) -> Failure {
         let (name, word) = (self.word.split("::").next().unwrap_or_default(), action.word());

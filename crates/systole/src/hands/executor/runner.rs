@@ -61,6 +61,8 @@ pub struct Memory {
     pub cold: bool,
     /// Members whose own word was that they run, since their last start or stop.
     pub said: BTreeSet<usize>,
+    /// The same since this program began: their status is able to say so.
+    pub ever_said: BTreeSet<usize>,
     /// Members whose page was answered since this program began.
     pub answered: BTreeSet<usize>,
     /// Found running; heart has not said yet that it may.
@@ -85,10 +87,10 @@ impl Memory {
         self.said.remove(&at);
     }
 
-    /// Notes that a member says that it runs: from now on its "stopped" counts. True.
-    pub fn says(&mut self, at: usize) -> bool {
+    /// Notes that a member says that it runs: from now on its "stopped" counts.
+    pub fn says(&mut self, at: usize) {
         self.said.insert(at);
-        true
+        self.ever_said.insert(at);
     }
 }
 

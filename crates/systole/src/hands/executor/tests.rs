@@ -9,6 +9,7 @@ mod common;
 mod heartless;
 mod order;
 mod warm;
+mod watched;
 
 /// Deadlines of a test: the third attempt of a stop still fits.
 fn brief() -> Surroundings {
