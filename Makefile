@@ -21,6 +21,8 @@ STALLS_PAIRS = 8
 # How long make chaos goes on, and by which seed; without one it takes another each time.
 CHAOS_MINUTES = 7
 CHAOS_SEED =
+# 0: the pair has no null-modem.
+export CHAOS_SERIAL = 1
 
 # How many seeds make sim plays, and of how many cases of the small scopes it tries one.
 SIM_SEEDS = 20000
@@ -41,7 +43,7 @@ export KEY =
 export PREFIX = /usr/local
 export DESTDIR =
 
-.PHONY: help demo test upgrade interop soak stalls chaos sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb release test-release arm test-arm install uninstall cargo-deny
+.PHONY: help demo test upgrade interop soak stalls chaos sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -122,6 +124,8 @@ bench-failover: setup-failover ## the same faults for Systole and three other pr
 deb: setup-deb ## a Debian package for machines like this one, in target/debian
 	packaging/build-deb.sh
 	packaging/test-deb.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
+
+test-deb: deb ## that package is installed, run and removed under a throw-away systemd
 	$(SUDO) packaging/test-install.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 
 release: setup-release ## packages for all machines in target/dist, a source for apt and dnf; KEY=you@example.org signs it

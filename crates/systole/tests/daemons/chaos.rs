@@ -45,9 +45,10 @@ fn line(what: &str, cost: &Cost) -> String {
     )
 }
 
-/// A pair of the tutorial's media with usual times, and a router.
+/// A pair with usual times and the tutorial's links. `CHAOS_SERIAL=0` leaves it one network alone.
 fn usual() -> Pair {
-    pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n"))
+    let links = if number("CHAOS_SERIAL", 1) == 0 { "bcast eth0\n" } else { MEDIA };
+    pair_with(&format!("#@ profile default\n{links}auto_failback on\nnode alpha beta\n"))
 }
 
 fn run(seed: u64, span: Duration) {
