@@ -117,16 +117,18 @@ impl World {
             Trouble::DiskUnreadable { node } => count_cause(&mut self.nodes[node].disk_manners.unreadable, on),
             Trouble::DiskHangs { node } => count_cause(&mut self.nodes[node].disk_manners.hangs, on),
             Trouble::ForkFails { node } => self.fork_fails(node, on),
-            Trouble::Agent { misdeed, node, group } => {
-                count_cause(misdeed_of(&mut self.nodes[node].resources[group].manners, misdeed), on);
-                if on && matches!(misdeed, Misdeed::ServiceDies | Misdeed::ServiceHangs) {
-                    self.service_fails(node, group);
-                }
-            }
+            Trouble::Agent { misdeed, node, group } => self.agent_errs(misdeed, node, group, on),
             weather => self.weather_turns(weather, on),
         }
         if matches!(trouble, Trouble::Carrier { .. } | Trouble::Port { .. }) {
             self.leaders_change();
+        }
+    }
+
+    fn agent_errs(&mut self, misdeed: Misdeed, node: usize, group: usize, on: bool) {
+        count_cause(misdeed_of(&mut self.nodes[node].resources[group].manners, misdeed), on);
+        if on && matches!(misdeed, Misdeed::ServiceDies | Misdeed::ServiceHangs) {
+            self.service_fails(node, group);
         }
     }
 

@@ -130,7 +130,7 @@ fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     let asking = Reading { ask_machine: Some(begin), ask_wire: Some(begin), ..suspected };
     Some(match stop.examination {
         Examination::Wanted | Examination::Running => asking,
-        Examination::Over(found) if found == (Pulse::None { witnessed: true }) => {
+        Examination::Over(Pulse::None { witnessed: true }) => {
             Reading { dead_after: Ok(peer.heard.silence.lasting(end)), ..asking }
         }
         Examination::Over(_) => suspected,
