@@ -10,7 +10,7 @@ mkdir -p "$learned" "$finds"
 set -- "corpus/$target"
 case $target in
 netstring) set -- "$@" ../crates/wire/tests/vectors/frames -dict=dictionaries/wire ;;
-text | serial) set -- "$@" -dict=dictionaries/wire ;;
+text | sealed | serial) set -- "$@" -dict=dictionaries/wire ;;
 ha_cf | haresources | authkeys) set -- "$@" -dict=dictionaries/files ;;
 bridge | control) set -- "$@" -dict=dictionaries/json ;;
 core) set -- "$@" -len_control=0 ;; # long lives from the start

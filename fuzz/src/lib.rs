@@ -7,6 +7,7 @@ pub mod files;
 pub mod frames;
 pub mod lines;
 pub mod netlink;
+pub mod sealed;
 pub mod serial;
 
 // Parts of the program, which is no library, as they are.

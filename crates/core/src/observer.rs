@@ -1,4 +1,4 @@
-//! What people want to know and no decision needs: since when a group runs or is down, what it waits for, which version a peer has.
+//! What people want to know and no decision needs: since when a group runs or is down, what it waits for, which version and keys a peer has.
 //! The observer reads the cluster and stands outside it, so a recording plays the same without it.
 //! Not here: the periods of one group (track.rs), the spelling of remarks (systole-wire).
 
@@ -11,7 +11,7 @@ use crate::message::Message;
 use crate::names::{Generation, GroupId, NodeName};
 use crate::peer::{Peer, Presence};
 use crate::question::{Known, Wire};
-use crate::status::{Period, Status, Wait};
+use crate::status::{KeyUse, Period, Status, Wait};
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,6 +30,7 @@ const ROUND: Duration = Duration::from_secs(10);
 pub struct Remarks {
     /// Of the sender's program.
     pub version: String,
+    pub keys: Option<KeyUse>,
     /// Of groups that the sender serves, or that are down.
     pub periods: Vec<(GroupId, Period)>,
 }
@@ -44,10 +45,11 @@ pub struct Periods {
 #[derive(Debug)]
 pub struct Observer {
     version: String,
+    keys: Option<KeyUse>,
     /// In the order of the cluster's groups.
     tracks: Vec<Track>,
     /// Each holds for one life of a peer: the next one may be an older program.
-    versions: BTreeMap<NodeName, (Option<Generation>, String)>,
+    told: BTreeMap<NodeName, Told>,
     /// The lives of the peers that hear us.
     listeners: Vec<Option<Generation>>,
     /// How many of the next beats carry remarks, and whose turn it is.
@@ -56,12 +58,21 @@ pub struct Observer {
     next_round: Moment,
 }
 
+/// What one life of a peer has said of itself.
+#[derive(Debug)]
+struct Told {
+    life: Option<Generation>,
+    version: String,
+    keys: Option<KeyUse>,
+}
+
 impl Observer {
     pub fn new(cluster: &Cluster, version: &str) -> Observer {
         Observer {
             version: version.to_owned(),
+            keys: None,
             tracks: vec![Track::default(); cluster.groups.len()],
-            versions: BTreeMap::new(),
+            told: BTreeMap::new(),
             listeners: Vec::new(),
             owed: 0,
             turn: 0,
@@ -82,6 +93,12 @@ impl Observer {
         }
     }
 
+    /// The keys of this node. The others wait for this word during a change of keys, so it goes with the next beats.
+    pub fn use_keys(&mut self, keys: KeyUse) {
+        self.keys = Some(keys);
+        self.owed = self.owed.max(REPEATS);
+    }
+
     fn beats_of_a_round(&self) -> usize {
         self.tracks.len().div_ceil(PERIODS_MAX).max(1)
     }
@@ -95,7 +112,7 @@ impl Observer {
         self.next_round = cluster.clock.now + ROUND;
         self.turn = (self.turn + 1) % self.beats_of_a_round();
         let periods = self.first_hand(cluster).skip(self.turn * PERIODS_MAX).take(PERIODS_MAX).collect();
-        Some(Remarks { version: self.version.clone(), periods })
+        Some(Remarks { version: self.version.clone(), keys: self.keys, periods })
     }
 
     /// All periods except those of groups that a peer serves: it knows them better.
@@ -113,7 +130,8 @@ impl Observer {
         if !cluster.peers.get(&beat.from).is_some_and(believed) {
             return;
         }
-        self.versions.insert(beat.from.clone(), (beat.generation, remarks.version));
+        self.told
+            .insert(beat.from.clone(), Told { life: beat.generation, version: remarks.version, keys: remarks.keys });
         for (group, period) in remarks.periods {
             if let Some(index) = cluster.index_of(group) {
                 self.tracks[index].hear(period, cluster.clock.now);
@@ -147,8 +165,9 @@ impl Observer {
         }
         for node in &mut status.nodes {
             let life = cluster.peers.get(&node.name).and_then(|peer| peer.life.generation);
-            let told = self.versions.get(&node.name).filter(|(told_in, _)| *told_in == life);
-            node.version = if node.me { Some(&self.version) } else { told.map(|(_, version)| version) }.cloned();
+            let told = self.told.get(&node.name).filter(|told| told.life == life);
+            node.version = if node.me { Some(&self.version) } else { told.map(|told| &told.version) }.cloned();
+            node.keys = if node.me { self.keys } else { told.and_then(|told| told.keys) };
         }
     }
 }

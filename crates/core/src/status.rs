@@ -66,6 +66,23 @@ pub struct NodeStatus {
     /// Of its program; older ones do not say it.
     #[serde(default)]
     pub version: Option<String>,
+    /// Older programs do not say it.
+    #[serde(default)]
+    pub keys: Option<KeyUse>,
+}
+
+/// The key that a node signs with, and the one that it is changing to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyUse {
+    pub signs: KeyId,
+    pub next: Option<KeyId>,
+}
+
+/// A key by its number in authkeys, and by a mark that differs where method or secret do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyId {
+    pub index: u8,
+    pub mark: u32,
 }
 
 /// How the silence of one peer is judged, and what was observed of it. Times in milliseconds.

@@ -1,17 +1,21 @@
-//! The three digests of Heartbeat: crc, HMAC-MD5, HMAC-SHA1, as they are printed.
+//! The three digests of Heartbeat: crc, HMAC-MD5, HMAC-SHA1, as they are printed; and what is derived from a sealed key.
 //! Not here: which key to use (keys.rs), which bytes are covered (netstring.rs, text.rs).
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use serde::Serialize;
 use sha1::Sha1;
+use sha2::Sha256;
 use subtle::ConstantTimeEq;
-use zeroize::Zeroize;
+use zeroize::{Zeroize, Zeroizing};
 
-/// Block size of MD5 and SHA-1; HMAC hashes longer keys first and fills shorter ones with zeros.
+/// Block size of MD5, SHA-1 and SHA-256; HMAC hashes longer keys first and fills shorter ones with zeros.
 const BLOCK: usize = 64;
 /// Longest digest text: SHA-1.
 const DIGEST_MAX: usize = 40;
+/// The two uses of a sealed key begin differently, so no digest that is shown is a derived key.
+const FOR_SEAL: &[u8] = b"systole seal 1 ";
+const FOR_DIGEST: &[u8] = b"systole digest ";
 
 /// A method of authkeys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
@@ -23,6 +27,8 @@ pub enum Method {
     Md5,
     /// HMAC-SHA1.
     Sha1,
+    /// ChaCha20-Poly1305: frames are encrypted too. Heartbeat does not know it.
+    Sealed,
 }
 
 impl Method {
@@ -32,6 +38,7 @@ impl Method {
             Method::Crc => "crc",
             Method::Md5 => "md5",
             Method::Sha1 => "sha1",
+            Method::Sealed => "sealed",
         }
     }
 }
@@ -44,6 +51,8 @@ pub(crate) enum Secret {
     None,
     Md5(Hmac<Md5>),
     Sha1(Hmac<Sha1>),
+    /// The key of authkeys seals nothing itself; keys are derived from it.
+    Sealed(Hmac<Sha256>),
 }
 
 impl Secret {
@@ -56,16 +65,24 @@ impl Secret {
             Method::Crc => {}
             Method::Md5 if key.len() > BLOCK => fill(&mut block, &<Md5 as md5::Digest>::digest(&key)),
             Method::Sha1 if key.len() > BLOCK => fill(&mut block, &<Sha1 as sha1::Digest>::digest(&key)),
-            Method::Md5 | Method::Sha1 => fill(&mut block, &key),
+            Method::Sealed if key.len() > BLOCK => fill(&mut block, &<Sha256 as sha2::Digest>::digest(&key)),
+            Method::Md5 | Method::Sha1 | Method::Sealed => fill(&mut block, &key),
         }
         key.zeroize();
         let secret = match method {
             Method::Crc => Secret::None,
             Method::Md5 => Secret::Md5(Hmac::new((&block).into())),
             Method::Sha1 => Secret::Sha1(Hmac::new((&block).into())),
+            Method::Sealed => Secret::Sealed(Hmac::new((&block).into())),
         };
         block.zeroize();
         secret
+    }
+
+    /// The key that seals the frames of one origin. Nothing unless this is a sealed key.
+    pub(crate) fn derive(&self, origin: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
+        let Secret::Sealed(mac) = self else { return None };
+        Some(Zeroizing::new(mac.clone().chain_update(FOR_SEAL).chain_update(origin).finalize().into_bytes().into()))
     }
 }
 
@@ -127,6 +144,10 @@ pub(crate) fn digest(secret: &Secret, data: &[u8]) -> DigestText {
         Secret::None => DigestText::of_number(crc(data)),
         Secret::Md5(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
         Secret::Sha1(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
+        // No node accepts it. It fills the echo requests to ping nodes, and gives a key its mark.
+        Secret::Sealed(mac) => {
+            DigestText::of_bytes(&mac.clone().chain_update(FOR_DIGEST).chain_update(data).finalize().into_bytes())
+        }
     }
 }
 

@@ -1,21 +1,25 @@
-//! One datagram, whichever form it has: new versions of Heartbeat send netstrings, old ones text.
-//! Not here: either form.
+//! One datagram, whichever form it has: new versions of Heartbeat send netstrings, old ones text, and ours may be sealed.
+//! Not here: any of the forms.
 
 use crate::frame::Frame;
 use crate::keys::Keys;
 use crate::netstring::{self, decode_net};
 use crate::reject::Reject;
+use crate::sealed;
 use crate::text::{self, decode_text};
 use crate::verified::Verified;
 use systole_core::NodeName;
 
-/// Decodes a datagram of either form. Text may be followed by one NUL, which old senders append.
+/// Decodes a datagram of any form, by itself. A node reads through its [`Session`](crate::Session).
+/// Text may be followed by one NUL, which old senders append.
 ///
 /// # Errors
 /// [`Reject`], as the decoder of the form says.
 pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     if bytes.is_empty() {
         Err(Reject::Empty)
+    } else if sealed::is_sealed(bytes) {
+        sealed::fields(bytes, keys)
     } else if bytes.starts_with(netstring::START) {
         decode_net(bytes, keys)
     } else if bytes.starts_with(text::START) {
@@ -31,6 +35,9 @@ const NAME_WITHIN: usize = 1024;
 /// Is that name written on a frame as its sender's? Asked of refused frames only, which say nothing else; anybody can
 /// write it.
 pub fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
+    if sealed::is_sealed(bytes) {
+        return sealed::bears_name(bytes, name);
+    }
     let head = bytes.get(..NAME_WITHIN).unwrap_or(bytes);
     let (before, after): (&[u8], u8) =
         if head.starts_with(netstring::START) { (b":(0)src=", b',') } else { (b"\nsrc=", b'\n') };

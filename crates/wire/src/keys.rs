@@ -4,6 +4,8 @@
 use crate::auth::{DigestText, Method, Secret, digest};
 use crate::reject::Reject;
 use crate::verified::{Form, Proof};
+use systole_core::status::{KeyId, KeyUse};
+use zeroize::Zeroizing;
 
 const SLOTS: usize = 16;
 
@@ -12,6 +14,8 @@ const SLOTS: usize = 16;
 pub struct Keys {
     active: Key,
     slots: [Option<Key>; SLOTS],
+    /// The key that is being changed to.
+    next: Option<u8>,
     /// Made by [`Keys::crc_only`]: any number may stand for crc.
     crc_only: bool,
 }
@@ -21,7 +25,7 @@ struct Key {
     index: u8,
     method: Method,
     secret: Secret,
-    /// False for a crc that is only a leftover beside a key that signs with a secret.
+    /// False for a leftover beside a stronger key that signs.
     accepted: bool,
 }
 
@@ -32,12 +36,14 @@ pub enum KeysError {
     BadIndex(u8),
     #[error("key number {0} is given twice; remove one of the two lines")]
     Twice(u8),
-    #[error("key number {0} has no secret; md5 and sha1 need one")]
+    #[error("key number {0} has no secret; only crc needs none")]
     NoSecret(u8),
     #[error("`auth {0}` names a key that does not exist; add the line of key {0}, or name another")]
     NoActive(u8),
     #[error("`#@ accept {0}` names a key that does not exist; take that line out, or add the line of key {0}")]
     NoAccepted(u8),
+    #[error("`#@ next {0}` names a key that does not exist; take that line out, or add the line of key {0}")]
+    NoNext(u8),
 }
 
 /// Longest signature: two digits, a blank, SHA-1.
@@ -70,8 +76,8 @@ impl Keys {
     /// Keys as (number, method, secret bytes as written in authkeys); `active` is the number that signs.
     /// A secret given with crc is ignored, as Heartbeat does. The secret bytes are wiped.
     ///
-    /// Frames are accepted under every key of the set, so that keys can be changed node by node. Only a crc beside a
-    /// signing key with a secret is not: anybody can make its digest, and the secret would keep nobody out.
+    /// Frames are accepted under every key of the set, so that keys can be changed node by node. Only a key that is weaker
+    /// than the signing one is not: a forgotten line would undo what the stronger key protects.
     ///
     /// # Errors
     /// [`KeysError`] for the first entry that cannot be used.
@@ -89,9 +95,13 @@ impl Keys {
         }
         let key = slots.get(usize::from(active)).cloned().flatten().ok_or(KeysError::NoActive(active))?;
         for other in slots.iter_mut().flatten() {
-            other.accepted = other.method != Method::Crc || key.method == Method::Crc;
+            other.accepted = match other.method {
+                Method::Crc => key.method == Method::Crc,
+                Method::Md5 | Method::Sha1 => key.method != Method::Sealed,
+                Method::Sealed => true,
+            };
         }
-        Ok(Keys { active: key, slots, crc_only: false })
+        Ok(Keys { active: key, slots, next: None, crc_only: false })
     }
 
     /// Accepts frames under this key whatever the signing one is (`#@ accept N`). For a crc that opens the cluster to
@@ -105,12 +115,41 @@ impl Keys {
         Ok(self)
     }
 
+    /// Names the key that is being changed to (`#@ next N`), so that beats tell of it.
+    ///
+    /// # Errors
+    /// There is no such key.
+    pub fn change_to(self, index: u8) -> Result<Keys, KeysError> {
+        self.slot(index).ok_or(KeysError::NoNext(index))?;
+        Ok(Keys { next: Some(index), ..self })
+    }
+
+    /// What the other nodes may know of these keys.
+    pub fn in_use(&self) -> KeyUse {
+        let id = |key: &Key| {
+            let digest = digest(&key.secret, b"mark");
+            let digits = digest.as_bytes().iter().take(8).filter_map(|digit| char::from(*digit).to_digit(16));
+            KeyId { index: key.index, mark: digits.fold(0, |mark, digit| (mark << 4) | digit) }
+        };
+        KeyUse { signs: id(&self.active), next: self.next.and_then(|index| self.slot(index)).map(id) }
+    }
+
+    fn slot(&self, index: u8) -> Option<&Key> {
+        self.slots.get(usize::from(index))?.as_ref()
+    }
+
+    /// The key for the sealed frames of one origin, under that number of authkeys.
+    pub(crate) fn derive(&self, index: u8, origin: &[u8]) -> Result<Zeroizing<[u8; 32]>, Reject> {
+        let missing = if self.crc_only { Reject::NoKey(index) } else { Reject::UnknownKey(index) };
+        self.slot(index).ok_or(missing)?.secret.derive(origin).ok_or(Reject::WrongDigest(index))
+    }
+
     /// For tools that look at frames without having the keys: a digest short enough for crc is checked as crc
     /// under any number, every other one is refused with [`Reject::NoKey`]. A daemon must never use this.
     pub fn crc_only() -> Keys {
         let active =
             Key { index: 1, method: Method::Crc, secret: Secret::new(Method::Crc, Vec::new()), accepted: true };
-        Keys { active, slots: Default::default(), crc_only: true }
+        Keys { active, slots: Default::default(), next: None, crc_only: true }
     }
 
     /// Number and method of the key that signs.
@@ -126,9 +165,11 @@ impl Keys {
     /// key for netstrings instead, which breaks key rotation.
     pub(crate) fn check(&self, form: Form, signature: &[u8], data: &[u8]) -> Result<Proof, Reject> {
         let (index, given) = split_signature(signature).ok_or(Reject::BadSignature)?;
-        let key = match self.slots.get(usize::from(index)).and_then(Option::as_ref) {
+        let key = match self.slot(index) {
+            Some(key) if key.method == Method::Sealed => return Err(Reject::WrongDigest(index)),
             Some(key) if key.accepted => key,
-            Some(_) => return Err(Reject::WeakKey(index)),
+            Some(key) if key.method == Method::Crc => return Err(Reject::WeakKey(index)),
+            Some(_) => return Err(Reject::OpenKey(index)),
             None if self.crc_only && given.len() <= 8 => &self.active,
             None if self.crc_only => return Err(Reject::NoKey(index)),
             None => return Err(Reject::UnknownKey(index)),

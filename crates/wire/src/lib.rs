@@ -1,4 +1,4 @@
-//! systole-wire: bytes to verified messages and back, in the netstring and text forms of Linux-HA Heartbeat.
+//! systole-wire: bytes to verified messages and back, in the two open forms of Linux-HA Heartbeat and in our sealed one.
 //! Here live framing, digests, strict parsing and the spelling of messages. Not here: sockets, clocks, decisions.
 //! The way in is always the same: check the digest over the raw bytes, and only then look at what they say. No parser of a
 //! library has that order, or gives the bytes back as Heartbeat writes them.
@@ -14,7 +14,9 @@ pub mod message;
 pub mod netstring;
 pub mod reject;
 pub mod remarks;
+pub mod sealed;
 pub mod serial;
+pub mod session;
 pub mod text;
 pub mod verified;
 
@@ -26,5 +28,6 @@ pub use message::{EncodeError, Stamp};
 pub use netstring::{decode_net, encode_both, encode_net, encode_net_bare};
 pub use reject::Reject;
 pub use serial::TextStream;
+pub use session::{Heard, Session, Written};
 pub use text::{decode_text, encode_text, text_weight};
 pub use verified::{Form, Proof, Verified};

@@ -33,6 +33,8 @@ pub enum EncodeError {
     BadNode(&'static str, NameError),
     #[error("the message cannot be sent: it names more than 32 heard nodes, 1024 groups or 256 nodes")]
     TooMany,
+    #[error("the message cannot be sent: this daemon has used up the numbers of its sealed frames; restart it")]
+    Exhausted,
 }
 
 /// Reads a verified frame.

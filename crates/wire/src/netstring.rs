@@ -64,7 +64,7 @@ fn take_netstring(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// `LEN ":" "(" T ")" NAME "=" VALUE ","`, again and again.
-fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
+pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
     let mut frame = Frame::new();
     while !body.is_empty() {
         let (field, rest) = take_netstring(body).ok_or(Reject::Malformed)?;
@@ -103,10 +103,7 @@ pub fn encode_net_bare(frame: &Frame, keys: &Keys) -> Vec<u8> {
 fn encode(frame: &Frame, keys: &Keys, inner: Option<&Signature>) -> Vec<u8> {
     let mut out = Vec::with_capacity(frame.weight().saturating_add(AROUND));
     out.extend_from_slice(START);
-    for (line, binary) in frame.lines() {
-        let kind = if binary.is_some() { b"(1)" } else { b"(0)" };
-        put_netstring(&mut out, kind, line);
-    }
+    put_fields(&mut out, frame);
     if let Some(signature) = inner {
         put_netstring(&mut out, b"(0)auth=", signature.as_bytes());
     }
@@ -114,6 +111,13 @@ fn encode(frame: &Frame, keys: &Keys, inner: Option<&Signature>) -> Vec<u8> {
     let signature = keys.sign(&out);
     put_netstring(&mut out, b"", signature.as_bytes());
     out
+}
+
+pub(crate) fn put_fields(out: &mut Vec<u8>, frame: &Frame) {
+    for (line, binary) in frame.lines() {
+        let kind = if binary.is_some() { b"(1)" } else { b"(0)" };
+        put_netstring(out, kind, line);
+    }
 }
 
 fn put_netstring(out: &mut Vec<u8>, before: &[u8], content: &[u8]) {

@@ -30,6 +30,11 @@ pub enum Reject {
          sender, or allow it for a while with `#@ accept {0}` in authkeys"
     )]
     WeakKey(u8),
+    #[error(
+        "the frame is signed with key number {0} and not sealed, while this node seals; change `auth` of its sender, or allow \
+         it for a while with `#@ accept {0}` in authkeys"
+    )]
+    OpenKey(u8),
     #[error("the digest does not match: the key number {0} differs between the nodes, or the bytes were changed")]
     WrongDigest(u8),
     #[error("the frame is signed correctly, but is not made of well-formed fields")]
@@ -62,6 +67,7 @@ impl Reject {
             Reject::UnknownKey(_) => "unknown-key",
             Reject::NoKey(_) => "no-key",
             Reject::WeakKey(_) => "weak-key",
+            Reject::OpenKey(_) => "open-key",
             Reject::WrongDigest(_) => "wrong-digest",
             Reject::Malformed => "malformed",
             Reject::BadType => "bad-type",
@@ -84,6 +90,7 @@ impl Reject {
             | Reject::BadSignature
             | Reject::UnknownKey(_)
             | Reject::WeakKey(_)
+            | Reject::OpenKey(_)
             | Reject::WrongDigest(_) => Some(Refusal::Key),
             Reject::Malformed
             | Reject::BadType
@@ -109,6 +116,7 @@ impl Reject {
                 | Reject::UnknownKey(_)
                 | Reject::NoKey(_)
                 | Reject::WeakKey(_)
+                | Reject::OpenKey(_)
                 | Reject::WrongDigest(_)
         )
     }

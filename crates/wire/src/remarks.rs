@@ -1,6 +1,7 @@
-//! The field `sy_info` of a beat: `v=VERSION [r=GROUP/AGE[+]]... [d=GROUP/AGE[+]]...`.
+//! The field `sy_info` of a beat: `v=VERSION [k=KEY/MARK] [n=KEY/MARK] [r=GROUP/AGE[+]]... [d=GROUP/AGE[+]]...`.
 //! Not here: what remarks mean (systole-core, observer).
 //!
+//! `k`: the key that signs, by its number and a mark of its secret. `n`: the key that it is changing to.
 //! `r`: the sender has served the group for AGE milliseconds. `d`: the group has been down that long. `+`: or longer. Numbers and
 //! text are spelled as in `sy`. Older nodes pass over an unknown field, while a new version of `sy` would make them ask for an
 //! upgrade. No decision depends on remarks, so a word that is not understood is skipped and never costs the beat.
@@ -10,7 +11,7 @@ use crate::frame::{Frame, Value};
 use crate::verified::Verified;
 use std::fmt::Write as _;
 use systole_core::observer::{PERIODS_MAX, Remarks};
-use systole_core::status::Period;
+use systole_core::status::{KeyId, KeyUse, Period};
 use systole_core::{GroupId, NodeName};
 
 const FIELD: &str = "sy_info";
@@ -32,6 +33,10 @@ pub fn read(frame: &Verified<Frame>) -> Option<Remarks> {
 fn encode(remarks: &Remarks) -> String {
     let mut out = String::from("v=");
     push_free_text(&mut out, &remarks.version);
+    let keys = remarks.keys.iter().flat_map(|keys| [('k', Some(keys.signs)), ('n', keys.next)]);
+    for (word, KeyId { index, mark }) in keys.filter_map(|(word, key)| Some((word, key?))) {
+        let _ = write!(out, " {word}={index:x}/{mark:08x}");
+    }
     for (GroupId(group), Period { on, for_ms, exact }) in &remarks.periods {
         let (word, longer) = (if on.is_some() { 'r' } else { 'd' }, if *exact { "" } else { "+" });
         let _ = write!(out, " {word}={group:08x}/{for_ms:x}{longer}");
@@ -50,9 +55,14 @@ fn decode(text: &str, sender: &NodeName) -> Option<Remarks> {
         let (age, exact) = age.strip_suffix('+').map_or((age, true), |age| (age, false));
         Some((GroupId(eight_digits(group)?), Period { on, for_ms: hex(age)?, exact }))
     };
+    let key = |prefix: &str| {
+        let (index, mark) = text.split(' ').find_map(|word| word.strip_prefix(prefix))?.split_once('/')?;
+        Some(KeyId { index: hex(index)?.try_into().ok()?, mark: eight_digits(mark)? })
+    };
+    let keys = key("k=").map(|signs| KeyUse { signs, next: key("n=") });
     let mut words = text.split(' ');
     let version = free_text(words.next()?.strip_prefix("v=")?)?;
-    Some(Remarks { version, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
+    Some(Remarks { version, keys, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
 }
 
 #[cfg(test)]
@@ -65,8 +75,13 @@ mod tests {
         let a = NodeName::new("a").unwrap();
         let runs = Period { on: Some(a.clone()), for_ms: 7_200_000, exact: true };
         let down = Period { on: None, for_ms: 0, exact: false };
-        let remarks = Remarks { version: "0.2.0+7".into(), periods: vec![(GroupId(1), runs), (GroupId(2), down)] };
-        let text = "v=0.2.0%2b7 r=00000001/6ddd00 d=00000002/0+";
+        let keys = KeyUse { signs: KeyId { index: 1, mark: 7 }, next: Some(KeyId { index: 12, mark: u32::MAX }) };
+        let remarks = Remarks {
+            version: "0.2.0+7".into(),
+            keys: Some(keys),
+            periods: vec![(GroupId(1), runs), (GroupId(2), down)],
+        };
+        let text = "v=0.2.0%2b7 k=1/00000007 n=c/ffffffff r=00000001/6ddd00 d=00000002/0+";
         assert_eq!(encode(&remarks), text);
         assert_eq!(decode(&format!("{text} x=1 r=3/4 d= r"), &a), Some(remarks));
         assert_eq!(decode("v=%1b", &a), None, "no escape reaches a terminal");

@@ -4,6 +4,7 @@
 use crate::frame::{FRAME_MAX, Frame};
 use crate::keys::Keys;
 use crate::reject::Reject;
+use crate::sealed;
 use crate::text::decode_body;
 use crate::verified::Verified;
 
@@ -59,11 +60,22 @@ impl TextStream {
 
     /// The next frame or the next piece of damage; `None` when more bytes are needed.
     pub fn next(&mut self, keys: &Keys) -> Option<Result<Verified<Frame>, Reject>> {
+        self.next_by(|body| match sealed::of_line(body) {
+            Some(bytes) => sealed::fields(&bytes, keys),
+            None => decode_body(body, keys),
+        })
+    }
+
+    /// The same with another decoder for what stands between the markers.
+    pub(crate) fn next_by<T>(
+        &mut self,
+        mut decode: impl FnMut(&[u8]) -> Result<T, Reject>,
+    ) -> Option<Result<T, Reject>> {
         if std::mem::take(&mut self.overflow) {
             return Some(Err(Reject::TooLong));
         }
         while let Some((start, end)) = self.next_line() {
-            if let Some(found) = self.take_line(start, end, keys) {
+            if let Some(found) = self.take_line(start, end, &mut decode) {
                 return Some(found);
             }
         }
@@ -97,12 +109,17 @@ impl TextStream {
         Some((start, end))
     }
 
-    fn take_line(&mut self, start: usize, end: usize, keys: &Keys) -> Option<Result<Verified<Frame>, Reject>> {
+    fn take_line<T>(
+        &mut self,
+        start: usize,
+        end: usize,
+        decode: impl FnMut(&[u8]) -> Result<T, Reject>,
+    ) -> Option<Result<T, Reject>> {
         let line = self.buffer.get(start..end).unwrap_or_default();
         let (begins, ends) = (line.ends_with(START), line.starts_with(END));
         match self.body {
             Some(body) if ends => {
-                let result = self.finish_frame(body, start, keys);
+                let result = self.finish_frame(body, start, decode);
                 // A lost newline joins an end with the next start. Not so when the frame is tried again from a later
                 // start: the line comes once more then.
                 if begins && self.seen > end {
@@ -142,8 +159,13 @@ impl TextStream {
 
     /// The unfinished frame ends before `end`. When it proves bad and another may have begun within it, that one is
     /// tried next.
-    fn finish_frame(&mut self, body: usize, end: usize, keys: &Keys) -> Result<Verified<Frame>, Reject> {
-        let result = decode_body(self.buffer.get(body..end).unwrap_or_default(), keys);
+    fn finish_frame<T>(
+        &mut self,
+        body: usize,
+        end: usize,
+        mut decode: impl FnMut(&[u8]) -> Result<T, Reject>,
+    ) -> Result<T, Reject> {
+        let result = decode(self.buffer.get(body..end).unwrap_or_default());
         match (&result, self.again.take()) {
             (Err(_), Some(again)) => {
                 self.restart(again);
@@ -162,7 +184,7 @@ impl TextStream {
     }
 
     /// Gives up a frame, or a line outside of any, that has grown beyond all bounds without an end.
-    fn too_long(&mut self) -> Option<Result<Verified<Frame>, Reject>> {
+    fn too_long<T>(&mut self) -> Option<Result<T, Reject>> {
         if self.buffer.len().saturating_sub(self.done) <= FRAME_MAX {
             return None;
         }

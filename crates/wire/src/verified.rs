@@ -12,6 +12,8 @@ pub enum Form {
     Net,
     /// Lines between `>>>` and `<<<`: serial lines, and datagrams of old versions.
     Text,
+    /// Encrypted, on either kind of link.
+    Sealed,
 }
 
 /// What vouches for a value.

@@ -51,6 +51,7 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
             links: Vec::new(),
             silence: None,
             version: None,
+            keys: None,
         });
     }
     cluster.peers.get(name).map(|p| peer(cluster, p))
@@ -82,6 +83,7 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
         links: cluster.settings.links.iter().filter_map(link).collect(),
         silence: Some(silence(cluster, peer)),
         version: None,
+        keys: None,
     }
 }
 

@@ -67,8 +67,8 @@ fn every_accepted_frame_is_written_again_byte_for_byte() {
         let inner = frame.get().get("auth").is_some();
         let again = match (frame.proof().form, inner) {
             (Form::Text, _) => encode_text(frame.get(), &keys),
-            (Form::Net, true) => encode_net(frame.get(), &keys),
-            (Form::Net, false) => encode_net_bare(frame.get(), &keys),
+            (_, true) => encode_net(frame.get(), &keys),
+            (_, false) => encode_net_bare(frame.get(), &keys),
         };
         assert!(again == bytes, "{}", entry["file"]);
     }

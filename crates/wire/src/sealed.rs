@@ -1,0 +1,122 @@
+//! The sealed form: a fixed header, then the content under ChaCha20-Poly1305 (RFC 8439).
+//! Not here: what the content is (sealed/content.rs), what a node remembers between frames (session.rs).
+//!
+//! | bytes | |
+//! | --- | --- |
+//! | 1 | version `0xa0`, plus the number of the key |
+//! | 4 | sender: a hash of its name |
+//! | 8 | life: drawn at each start |
+//! | 5 | number of the frame in that life |
+//! | any | content, encrypted |
+//! | 16 | tag over all of it |
+//!
+//! The key is derived from sender and life, and the number is the nonce. So no nonce comes twice under a key, whatever happens to
+//! disks and clocks. A serial link carries the same bytes in base64, as one line between the markers of the text form.
+
+pub(crate) mod content;
+
+use crate::auth::Method;
+use crate::frame::{FRAME_MAX, Frame};
+use crate::keys::Keys;
+use crate::reject::Reject;
+use crate::text;
+use crate::verified::{Form, Proof, Verified};
+use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use chacha20poly1305::aead::{Aead, Payload};
+use chacha20poly1305::{ChaCha20Poly1305, KeyInit, Nonce};
+use content::Content;
+use systole_core::NodeName;
+
+/// In the high half of the first byte. Heartbeat's frames begin with ASCII.
+const VERSION: u8 = 0xa0;
+const HEADER: usize = 18;
+const TAG: usize = 16;
+/// Five bytes hold the numbers below this.
+pub(crate) const NUMBERS: u64 = 1 << 40;
+/// No field has an empty name, so no line of the text form begins with this.
+const LINE: &[u8] = b"=";
+
+/// What a listener can read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Header {
+    pub sender: u32,
+    pub life: u64,
+    pub number: u64,
+}
+
+impl Header {
+    fn bytes(self, key: u8) -> Vec<u8> {
+        let [_, _, _, number @ ..] = self.number.to_be_bytes();
+        [&[VERSION | key][..], &self.sender.to_be_bytes(), &self.life.to_be_bytes(), &number].concat()
+    }
+
+    /// With the number of its key.
+    fn read(bytes: &[u8]) -> Option<(u8, Header)> {
+        let (first, rest) = bytes.split_first()?;
+        let (sender, rest) = rest.split_first_chunk()?;
+        let (life, rest) = rest.split_first_chunk()?;
+        let number = rest.first_chunk::<5>()?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte));
+        Some((first & 0x0f, Header { sender: u32::from_be_bytes(*sender), life: u64::from_be_bytes(*life), number }))
+    }
+
+    fn cipher(self, keys: &Keys, key: u8) -> Result<(ChaCha20Poly1305, Nonce), Reject> {
+        let [_, _, _, _, origin @ ..] = ((u128::from(self.sender) << 64) | u128::from(self.life)).to_be_bytes();
+        let [_, _, _, _, nonce @ ..] = u128::from(self.number).to_be_bytes();
+        Ok((ChaCha20Poly1305::new((&*keys.derive(key, &origin)?).into()), nonce.into()))
+    }
+}
+
+/// Do these bytes begin like a sealed frame?
+pub fn is_sealed(bytes: &[u8]) -> bool {
+    bytes.first().is_some_and(|first| first & 0xf0 == VERSION)
+}
+
+/// The hash of a name in the header (FNV-1a). It has no key, so a node with another key can still be named.
+pub fn sender(name: &NodeName) -> u32 {
+    name.as_str().bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+pub(crate) fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
+    Header::read(bytes).is_some_and(|(_, header)| header.sender == sender(name))
+}
+
+/// Seals any content. Nothing when the signing key is not a sealed one, or the number is too high.
+/// A header must never be used twice: [`Session`](crate::Session) sees to that.
+pub fn seal(header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
+    let (key, _) = keys.active();
+    let (cipher, nonce) = header.cipher(keys, key).ok().filter(|_| header.number < NUMBERS)?;
+    let mut bytes = header.bytes(key);
+    bytes.extend(cipher.encrypt(&nonce, Payload { msg: content, aad: &bytes }).ok()?);
+    Some(bytes)
+}
+
+/// Checks the tag, and only then reads the content.
+pub(crate) fn open(bytes: &[u8], keys: &Keys) -> Result<Verified<(Header, Content)>, Reject> {
+    if bytes.len() > FRAME_MAX {
+        return Err(Reject::TooLong);
+    }
+    let (aad, msg) = bytes.split_at_checked(HEADER).filter(|(_, rest)| rest.len() >= TAG).ok_or(Reject::Cut)?;
+    let (key, header) = Header::read(aad).ok_or(Reject::Cut)?;
+    let (cipher, nonce) = header.cipher(keys, key)?;
+    let plain = cipher.decrypt(&nonce, Payload { msg, aad }).map_err(|_| Reject::WrongDigest(key))?;
+    let proof = Proof { form: Form::Sealed, method: Method::Sealed, key };
+    Ok(Verified::new((header, Content::read(&plain)?), proof))
+}
+
+/// One frame by itself, for tools. A short beat shows only its own numbers.
+pub(crate) fn fields(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
+    open(bytes, keys)?.try_map(|(_, content)| content.into_fields())
+}
+
+/// A sealed frame as a serial link carries it.
+pub(crate) fn line(bytes: &[u8]) -> Vec<u8> {
+    [text::START, LINE, STANDARD_NO_PAD.encode(bytes).as_bytes(), b"\n", text::END].concat()
+}
+
+/// The sealed frame between two markers, if there is one.
+pub(crate) fn of_line(body: &[u8]) -> Option<Vec<u8>> {
+    STANDARD_NO_PAD.decode(body.strip_prefix(LINE)?.strip_suffix(b"\n")?).ok().filter(|bytes| is_sealed(bytes))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,222 @@
+//! Two sessions with beats as a core says them: what arrives is what was said, unless it is a confirmation that is not fresh.
+#![allow(clippy::unwrap_used)]
+
+use super::speaking::hears;
+use super::*;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use std::sync::Arc;
+use systole_core::{Beat, Body, Generation, Hears, NodeState, Sequence};
+
+fn keys(active: u8) -> Keys {
+    let both = [(1, Method::Sealed, b"ours".to_vec()), (2, Method::Sha1, b"open".to_vec())];
+    Keys::new(active, both).unwrap().accept(2).unwrap()
+}
+
+/// A session, and as much of a core as names the newest beat heard.
+struct Node {
+    session: Session,
+    last: Message,
+    heard: Option<Hears>,
+    /// Stands for all that a beat says.
+    says: u32,
+}
+
+impl Node {
+    fn start(name: &str, generation: u64, life: u64) -> Node {
+        let [me, nodes @ ..] = [name, "alpha", "beta"].map(|name| NodeName::new(name).unwrap());
+        let (generation, sequence) = (Some(Generation(generation)), Some(Sequence(1 << 29)));
+        let last = Message {
+            from: me.clone(),
+            uuid: None,
+            to: None,
+            to_uuid: None,
+            generation,
+            sequence,
+            body: Body::ReqNodes,
+        };
+        Node { session: Session::new(keys(1), &me, &nodes, life), last, heard: None, says: 0 }
+    }
+
+    fn write(&mut self, message: &Message) -> Written {
+        self.session.write(message, &Stamp { sent_at_s: 1, load: String::new(), ttl: 3 }, None, true).unwrap()
+    }
+
+    fn beat(&mut self) -> Written {
+        let beat = Beat {
+            version: 1,
+            configuration: self.says,
+            hears: self.heard.iter().cloned().collect(),
+            ..Beat::default()
+        };
+        let body = Body::Status {
+            state: NodeState::Active,
+            deadtime_ms: None,
+            flow_control: true,
+            beat: Some(Arc::new(beat)),
+        };
+        self.last =
+            Message { sequence: self.last.sequence.map(|last| Sequence(last.0 + 1)), body, ..self.last.clone() };
+        self.write(&self.last.clone())
+    }
+
+    fn aside(&mut self) -> Written {
+        self.write(&Message { sequence: None, body: Body::AskLines { number: 1, part: 0 }, ..self.last.clone() })
+    }
+
+    fn hear(&mut self, written: &Written) -> Option<Message> {
+        let message = self.session.read_datagram(&written.datagram).unwrap()?.message;
+        if let Some((generation, sequence)) = message.generation.zip(message.sequence)
+            && self.heard.as_ref().is_none_or(|heard| (heard.generation, heard.sequence) < (generation, sequence))
+        {
+            self.heard = Some(Hears { node: message.from.clone(), generation, sequence });
+        }
+        Some(message)
+    }
+}
+
+/// Rounds of beats that all arrive as they were said. Gives the frames of the first node.
+fn talk(one: &mut Node, other: &mut Node, rounds: usize) -> Vec<Written> {
+    let round = |_| {
+        let written = one.beat();
+        assert_eq!(other.hear(&written).as_ref(), Some(&one.last));
+        assert_eq!(one.hear(&other.beat()).as_ref(), Some(&other.last));
+        written
+    };
+    (0..rounds).map(round).collect()
+}
+
+fn pair() -> (Node, Node) {
+    let (mut alpha, mut beta) = (Node::start("alpha", 1, 0xa1), Node::start("beta", 1, 0xb1));
+    talk(&mut alpha, &mut beta, 3);
+    (alpha, beta)
+}
+
+fn confirms(beat: Option<Message>) -> Option<Sequence> {
+    Some(hears(&beat?)?.first()?.sequence)
+}
+
+#[test]
+fn a_beat_that_repeats_a_confirmed_word_is_short_on_both_kinds_of_link() {
+    let (mut alpha, mut beta) = pair();
+    let Written { datagram, line, steady } = alpha.beat();
+    assert_eq!((datagram.len(), line.len(), steady), (45, 70, true));
+    let mut stream = TextStream::new();
+    stream.push(&line);
+    let heard = Heard { message: alpha.last, remarks: None, steady: true };
+    assert_eq!(beta.session.read_line(&mut stream), Some(Ok(Some(heard))));
+}
+
+#[test]
+fn a_change_is_said_whole_until_it_is_confirmed() {
+    let (mut alpha, mut beta) = pair();
+    alpha.says = 7;
+    for _ in 0..3 {
+        assert!(!alpha.beat().steady, "and lost");
+        alpha.hear(&beta.beat());
+    }
+    assert_eq!(talk(&mut alpha, &mut beta, 2).iter().map(|beat| beat.steady).collect::<Vec<_>>(), [false, true]);
+}
+
+#[test]
+fn a_restarted_peer_gets_the_word_at_once_and_one_that_is_not_heard_soon() {
+    let (mut alpha, _) = pair();
+    let mut beta = Node::start("beta", 2, 0xb2);
+    let unheard: Vec<bool> = (0..6).map(|_| beta.hear(&alpha.beat()).is_some()).collect();
+    assert_eq!(unheard, [false, false, false, false, true, true]);
+    let (mut alpha, _) = pair();
+    // As a core that does not believe the new life yet.
+    alpha.session.read_datagram(&Node::start("beta", 2, 0xb2).beat().datagram).unwrap();
+    assert!(!alpha.beat().steady);
+}
+
+#[test]
+fn a_recording_confirms_nothing_to_a_life_that_repeats_its_numbers() {
+    let (mut alpha, mut beta) = pair();
+    alpha.says = 7;
+    let recording = [alpha.beat(), alpha.aside()];
+    let named = confirms(beta.hear(&recording[0]));
+    // Its disk and its clock went back, and it drew the same first number.
+    let mut again = Node::start("beta", 1, 0xb2);
+    (0..10).for_each(|_| drop(again.beat()));
+    assert!(named > Some(Sequence(1 << 29)) && named < again.last.sequence);
+    assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
+    assert_eq!(again.hear(&recording[1]), None);
+    // The living peer is believed, and that makes its recording no fresher.
+    talk(&mut again, &mut alpha, 2);
+    assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
+}
+
+#[test]
+fn recordings_of_many_lives_disturb_no_living_pair() {
+    let recordings: Vec<Written> = (1..20).map(|life| Node::start("alpha", life, life).beat()).collect();
+    let (mut alpha, mut beta) = (Node::start("alpha", 20, 0xa1), Node::start("beta", 1, 0xb1));
+    for _ in 0..5 {
+        assert!(beta.hear(&alpha.beat()).is_some());
+        recordings.iter().for_each(|recorded| drop(beta.hear(recorded)));
+        assert_eq!(alpha.hear(&beta.beat()).as_ref(), Some(&beta.last));
+    }
+}
+
+#[test]
+fn an_unnumbered_message_counts_once() {
+    let (mut alpha, mut beta) = pair();
+    let aside = alpha.aside();
+    assert_eq!([(); 2].map(|()| beta.hear(&aside).is_some()), [true, false]);
+}
+
+#[test]
+fn a_frame_cannot_be_turned_around_or_bear_another_name() {
+    let (mut alpha, mut beta) = pair();
+    let own = alpha.beat();
+    assert_eq!(alpha.hear(&own), None);
+    let posing = alpha.write(&beta.last);
+    assert_eq!(beta.session.read_datagram(&posing.datagram), Err(Reject::BadValue("src")));
+}
+
+#[test]
+fn last_words_are_fresh_and_use_no_number_twice() {
+    let (alpha, mut beta) = pair();
+    let said = [7, 8].map(|process| {
+        let mut hands = Node::start("alpha", 1, alpha.session.life());
+        (hands.session, hands.last, hands.heard) =
+            (hands.session.posthumous(process), alpha.last.clone(), alpha.heard.clone());
+        let written = hands.beat();
+        assert_eq!(beta.hear(&written).as_ref(), Some(&hands.last));
+        sealed::open(&written.datagram, &keys(1)).unwrap().get().0.number
+    });
+    assert!(said[0] > POSTHUMOUS && said[1] > said[0] + 100, "{said:?}");
+}
+
+#[test]
+fn each_node_changes_between_open_and_sealed_by_itself_and_no_frame_is_lost() {
+    let (mut alpha, mut beta) = pair();
+    for (one, other) in [(2, 1), (2, 2), (1, 2), (1, 1), (1, 2), (2, 2), (2, 1), (1, 1)] {
+        alpha.session.use_keys(keys(one));
+        beta.session.use_keys(keys(other));
+        assert_eq!(talk(&mut alpha, &mut beta, 4)[3].steady, (one, other) == (1, 1));
+        assert!(beta.hear(&alpha.aside()).is_some() && alpha.hear(&beta.aside()).is_some());
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+
+    /// Who beats, whether that is news, whether it arrives, and which earlier frame comes late.
+    #[test]
+    fn under_loss_and_delay_every_newest_beat_that_arrives_is_read(turns: Vec<(bool, u8, bool, prop::sample::Index)>) {
+        let mut nodes: [Node; 2] = pair().into();
+        let mut said: [Vec<(Written, Message)>; 2] = Default::default();
+        for (first, news, arrives, late) in turns {
+            let (from, to) = (usize::from(first), usize::from(!first));
+            nodes[from].says += u32::from(news < 32);
+            let written = nodes[from].beat();
+            if arrives {
+                prop_assert_eq!(nodes[to].hear(&written), Some(nodes[from].last.clone()));
+            }
+            said[from].push((written, nodes[from].last.clone()));
+            let (written, message) = late.get(&said[from]);
+            prop_assert!(nodes[to].hear(written).is_none_or(|heard| heard == *message));
+        }
+    }
+}
