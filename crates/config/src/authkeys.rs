@@ -6,14 +6,16 @@ mod accept;
 mod apart;
 mod lines;
 mod protection;
+mod rotation;
 mod verdict;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use zeroize::Zeroizing;
 
-pub(crate) use lines::parse;
+pub(crate) use lines::{MAKE_KEY, parse};
 pub use protection::{KeyName, Protection};
+pub use rotation::Rotation;
 
 /// All keys of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,8 +24,10 @@ pub struct AuthKeys {
     pub active: u8,
     /// In the order of the file; no number twice.
     pub keys: Vec<Key>,
-    /// `#@ accept N`: numbers of `keys` that are accepted although a crc beside a key with a secret is not.
+    /// `#@ accept N`: numbers of `keys` that are accepted although a stronger key signs.
     pub accept: Vec<u8>,
+    /// `#@ next N`: the key that is being changed to; always one of `keys`.
+    pub next: Option<u8>,
 }
 
 /// One key.
@@ -36,6 +40,24 @@ pub struct Key {
 }
 
 impl Key {
+    /// A new key from 32 random bytes. `crc` uses none of them, and `sha1` as many as Heartbeat's manuals do.
+    pub fn drawn(index: u8, method: Method, random: &[u8; 32]) -> Key {
+        let length = match method {
+            Method::Crc => 0,
+            Method::Md5 | Method::Sha1 => 20,
+            Method::Sealed => 32,
+        };
+        let digits = random.iter().take(length).flat_map(|byte| [byte >> 4, byte & 0xf]);
+        let secret = digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect();
+        Key { index, method, secret: Zeroizing::new(secret) }
+    }
+
+    /// Its line in authkeys, secret and line end included.
+    pub fn line(&self) -> Zeroizing<Vec<u8>> {
+        let blank: &[u8] = if self.secret.is_empty() { b"" } else { b" " };
+        Zeroizing::new([format!("{} {}", self.index, self.method).as_bytes(), blank, &self.secret, b"\n"].concat())
+    }
+
     /// The secret; empty for `crc`, else never. A caller that copies it must wipe the copy.
     pub fn secret(&self) -> &[u8] {
         &self.secret
@@ -56,6 +78,20 @@ pub enum Method {
     Crc,
     Md5,
     Sha1,
+    /// Encrypted too. Only Systole knows it.
+    Sealed,
+}
+
+impl Method {
+    /// A key is refused while a stronger one signs, because a forgotten line would undo what that one protects.
+    pub(crate) fn is_weaker_than(self, other: Method) -> bool {
+        let strength = |method| match method {
+            Method::Crc => 0,
+            Method::Md5 | Method::Sha1 => 1,
+            Method::Sealed => 2,
+        };
+        strength(self) < strength(other)
+    }
 }
 
 impl fmt::Display for Method {
@@ -64,6 +100,7 @@ impl fmt::Display for Method {
             Method::Crc => "crc",
             Method::Md5 => "md5",
             Method::Sha1 => "sha1",
+            Method::Sealed => "sealed",
         })
     }
 }

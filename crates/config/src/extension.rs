@@ -47,7 +47,7 @@ pub(crate) enum HaCfWord {
     FastDead(FastDead),
     /// `outside on|off`: whether neighbours are asked whom they still see.
     Outside(bool),
-    /// `profile tutorial|default|fast`: the times that no line gives.
+    /// `profile tutorial|default|fast|fastest`: the times that no line gives.
     Profile(Spanned<Profile>),
     /// `ping gateway`: the router of the default route is a ping node.
     PingGateway(Word),

@@ -90,7 +90,7 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
     }
     if read(&now, around).diagnostics.iter().any(|d| d.code == "crc") {
         assumptions.push(
-            "crc stays in authkeys, since the key must be the same on both nodes; sha1 with a key is safer".into(),
+            "crc stays in authkeys, since the key must be the same on both nodes; `systole keys rotate` changes it there too".into(),
         );
     }
     let files = [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys]

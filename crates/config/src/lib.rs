@@ -36,7 +36,7 @@ pub mod watching;
 mod words;
 
 pub use address::{AddressError, AddressSpec};
-pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection};
+pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection, Rotation};
 pub use called::{called, labels};
 pub use changes::{Changes, Ended};
 pub use common::common_lines;

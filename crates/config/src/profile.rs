@@ -1,4 +1,4 @@
-//! `#@ profile tutorial|default|fast`: times that go together, what they promise and what they ask for.
+//! `#@ profile tutorial|default|fast|fastest`: times that go together, what they promise and what they ask for.
 //! Not here: whether times are consistent (timing.rs).
 
 use crate::configuration::Medium;
@@ -23,12 +23,18 @@ pub enum Profile {
     Default,
     /// For machines that never stand still.
     Fast,
+    /// The same at twice the pace.
+    Fastest,
 }
 
 impl Profile {
     /// All of them, by the words of ha.cf.
-    pub const ALL: [(&'static str, Profile); 3] =
-        [("tutorial", Profile::Tutorial), ("default", Profile::Default), ("fast", Profile::Fast)];
+    pub const ALL: [(&'static str, Profile); 4] = [
+        ("tutorial", Profile::Tutorial),
+        ("default", Profile::Default),
+        ("fast", Profile::Fast),
+        ("fastest", Profile::Fastest),
+    ];
 
     /// Its word in ha.cf.
     pub fn word(self) -> &'static str {
@@ -41,6 +47,7 @@ impl Profile {
             Profile::Tutorial => [2000, 6000, 10_000, 60_000],
             Profile::Default => [200, 1000, 2000, 30_000],
             Profile::Fast => [10, 20, 30, 30_000],
+            Profile::Fastest => [5, 10, 15, 30_000],
         };
         let ms = match name {
             "keepalive" => keepalive,
@@ -66,6 +73,9 @@ impl Profile {
             Profile::Fast => {
                 "a dead node is replaced after 0.03 s; a machine that stands still for longer is a dead one"
             }
+            Profile::Fastest => {
+                "a dead node is replaced after 0.015 s; a machine that stands still for longer is a dead one"
+            }
         }
     }
 
@@ -79,6 +89,7 @@ impl Profile {
                  own that are never paused, and a network that never loses a beat for 0.03 s; addresses outlive the verdict \
                  here, so a stopped daemon keeps its own for a second"
             }
+            Profile::Fastest => "all that `fast` needs, for 0.015 s, and a sealed key, whose beats are short",
         }
     }
 }
@@ -95,13 +106,14 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surro
             found.push(diagnostic.label(format!("without this line it is {}", show(usual))));
         }
     }
-    if *profile != Profile::Fast {
+    if !matches!(profile, Profile::Fast | Profile::Fastest) {
         return;
     }
+    let word = profile.word();
     let fit = file.media.iter().map(|medium| &medium.value).filter(|medium| keeps_up(medium, 0, timing));
     let links: BTreeSet<LinkName> = fit.map(Medium::link).collect();
     if links.len() < 2 {
-        let message = "`#@ profile fast` needs two links on different cables that are fast enough for it";
+        let message = format!("`#@ profile {word}` needs two links on different cables that are fast enough for it");
         let diagnostic = page.at(Severity::Error, "profile-needs-links", span, message);
         found.push(
             diagnostic
@@ -110,7 +122,7 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surro
         );
     }
     if !file.realtime.enabled {
-        let message = "`#@ profile fast` needs real-time rights, and `realtime off` takes them away";
+        let message = format!("`#@ profile {word}` needs real-time rights, and `realtime off` takes them away");
         let diagnostic = page.at(Severity::Error, "profile-needs-realtime", span, message);
         found.push(diagnostic.label("any busy process would be a dead node").note("write `realtime on`"));
     }

@@ -201,8 +201,8 @@ fn file(source: &Result<SourceFile, Unreadable>, kind: FileKind, found: &mut Vec
             .suggest("NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"),
         (Why::Absent, FileKind::Authkeys) => diagnostic
             .note("it holds the key, the same on all nodes, and only root may read it (chmod 600)")
-            .note("make a key with: head -c 20 /dev/urandom | sha1sum | cut -c1-40")
-            .suggest("auth 1\n1 sha1 KEY"),
+            .note(authkeys::MAKE_KEY)
+            .suggest("auth 1\n1 sealed KEY"),
         (Why::Denied, _) => diagnostic.note("run this as root"),
         _ => diagnostic,
     });

@@ -89,6 +89,9 @@ pub enum ToHands {
     /// before; nothing to say is an empty one.
     LastWords {
         messages: Vec<Message>,
+        /// What heart drew for its sealed frames. It stands in each of them, so it is no secret.
+        #[serde(default)]
+        life: u64,
     },
     /// Another node's hands asks for lines of our configuration, or answers: `AskLines` or `Lines`.
     Lines {

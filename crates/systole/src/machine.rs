@@ -7,3 +7,13 @@ pub mod manager;
 pub mod running;
 pub mod scripts;
 pub mod surroundings;
+
+/// Bytes from the kernel's generator.
+///
+/// # Errors
+/// There is no /dev/urandom.
+pub fn random<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
+    let mut bytes = [0; COUNT];
+    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut bytes)?;
+    Ok(bytes)
+}

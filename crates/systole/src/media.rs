@@ -21,11 +21,10 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::{Configuration, Medium};
-use systole_core::observer::Remarks;
-use systole_core::{LinkName, Message, NodeName, Power};
-use systole_sys::udp::UdpLink;
+use systole_core::{LinkName, NodeName, Power};
+use systole_sys::udp::{Received, UdpLink};
 use systole_sys::wait;
-use systole_wire::{Frame, Keys, Reject, decode_datagram, encode_both, encode_net, message};
+use systole_wire::{Heard, Reject, Session, Written};
 
 /// Datagrams taken from one medium in one go, so that a flood on it cannot starve the others.
 const BURST: usize = 256;
@@ -47,8 +46,14 @@ pub struct Media {
     services: Vec<IpAddr>,
 }
 
-/// A message, or why a frame was refused and whose it seems to be.
-pub type Heard = Result<(Message, Option<Remarks>), (Reject, Option<Refused>)>;
+/// One frame that came.
+pub struct Arrival {
+    pub link: LinkName,
+    /// When the kernel took it in; on a serial line, when it was read.
+    pub at_ns: u64,
+    /// Its message if it has one for us, or why it was refused and whose it seems to be.
+    pub read: Result<Option<Heard>, (Reject, Option<Refused>)>,
+}
 
 struct Slot {
     medium: Medium,
@@ -114,40 +119,38 @@ impl Media {
     }
 
     /// Takes what has arrived on one medium.
-    pub fn receive(&mut self, index: usize, keys: &Keys, mut each: impl FnMut(&LinkName, Heard)) -> Option<Change> {
+    pub fn receive(&mut self, index: usize, session: &mut Session, arrivals: &mut Vec<Arrival>) -> Option<Change> {
         let Media { slots, buffer, last_sent, senders, .. } = self;
         let slot = slots.get_mut(index)?;
         let link = &slot.link;
         let result = match &mut slot.line {
             Line::Closed | Line::Opening(_) => Ok(()),
-            Line::Udp(udp) => receive_datagrams(udp, buffer, last_sent, |bytes, from| {
-                let read = decode_datagram(bytes, keys).and_then(message_of);
-                if let Ok((message, _)) = &read {
-                    senders.learn(&message.from, from);
+            Line::Udp(udp) => receive_datagrams(udp, buffer, last_sent, |bytes, Received { at_ns, from, .. }| {
+                let read = session.read_datagram(bytes);
+                if let Ok(Some(heard)) = &read {
+                    senders.learn(&heard.message.from, from.ip());
                 }
-                each(
-                    link,
-                    read.map_err(|e| {
-                        (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from, why, wait::monotonic_ns())))
-                    }),
-                );
+                let whose =
+                    |e: Reject| (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from.ip(), why, at_ns)));
+                arrivals.push(Arrival { link: link.clone(), at_ns, read: read.map_err(whose) });
             }),
-            Line::Serial(line) => line.read(keys, |f| {
-                let read = f.and_then(message_of);
-                each(
-                    link,
-                    read.map_err(|e| (e, e.refusal().and_then(|why| senders.of_line(why, wait::monotonic_ns())))),
-                );
+            Line::Serial(line) => line.read(session, |read| {
+                let at_ns = wait::monotonic_ns();
+                let whose = |e: Reject| (e, e.refusal().and_then(|why| senders.of_line(why, at_ns)));
+                arrivals.push(Arrival { link: link.clone(), at_ns, read: read.map_err(whose) });
             }),
         };
         result.err().and_then(|e| self.broken(index, &e))
     }
 
-    /// Sends one frame on every open medium, each in its form.
-    pub fn send(&mut self, frame: &Frame, weight: Weight, keys: &Keys, now_ns: u64) -> Vec<Change> {
-        let serial = self.slots.iter().any(|slot| matches!(slot.line, Line::Serial(_)));
-        let (net, text) = if serial { encode_both(frame, keys) } else { (encode_net(frame, keys), Vec::new()) };
-        self.last_sent = net;
+    /// Is a serial line open?
+    pub fn has_line(&self) -> bool {
+        self.slots.iter().any(|slot| matches!(slot.line, Line::Serial(_)))
+    }
+
+    /// Sends one frame on every open medium, each in its form; on serial lines only if it was written for them.
+    pub fn send(&mut self, Written { datagram, line: text, .. }: Written, weight: Weight, now_ns: u64) -> Vec<Change> {
+        self.last_sent = datagram;
         let mut changes = Vec::new();
         for index in 0..self.slots.len() {
             match &mut self.slots[index].line {
@@ -157,24 +160,11 @@ impl Media {
                         changes.push(self.failed(index, e.to_string()));
                     }
                 }
+                Line::Serial(_) if text.is_empty() => {}
                 Line::Serial(line) => {
                     line.put(text.clone(), weight);
                     changes.extend(self.flush(index, now_ns));
                 }
-            }
-        }
-        changes
-    }
-
-    /// The same on networks alone.
-    pub fn send_datagrams(&mut self, frame: &Frame, keys: &Keys) -> Vec<Change> {
-        self.last_sent = encode_net(frame, keys);
-        let mut changes = Vec::new();
-        for index in 0..self.slots.len() {
-            if let Line::Udp(link) = &mut self.slots[index].line
-                && let Err(e) = link.send(&self.last_sent)
-            {
-                changes.push(self.failed(index, e.to_string()));
             }
         }
         changes
@@ -275,7 +265,7 @@ fn receive_datagrams(
     udp: &mut UdpLink,
     buffer: &mut [u8],
     own: &[u8],
-    mut each: impl FnMut(&[u8], IpAddr),
+    mut each: impl FnMut(&[u8], Received),
 ) -> io::Result<()> {
     let mut total = 0;
     for _ in 0..BURST {
@@ -286,13 +276,8 @@ fn receive_datagrams(
         total += received.len;
         let bytes = buffer.get(..received.len).unwrap_or_default();
         if bytes != own {
-            each(bytes, received.from.ip());
+            each(bytes, received);
         }
     }
     Ok(())
-}
-
-fn message_of(frame: systole_wire::Verified<Frame>) -> Result<(Message, Option<Remarks>), Reject> {
-    let remarks = systole_wire::remarks::read(&frame);
-    message::decode(frame).map(|verified| (verified.into_inner().0, remarks))
 }

@@ -25,6 +25,7 @@ pub fn status() -> Status {
         links: Vec::new(),
         silence: None,
         version: None,
+        keys: None,
     };
     let beta = NodeStatus {
         name: name("beta"),

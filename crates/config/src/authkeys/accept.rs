@@ -1,4 +1,4 @@
-//! `#@ accept N` in authkeys: the one way to let a crc in beside a key with a secret.
+//! The `#@` lines of authkeys: `accept N` lets a key in beside a stronger one, and `next N` names the key being changed to.
 //! Not here: what it opens (verdict.rs, protection.rs).
 
 use super::lines::{Reader, at, number};
@@ -6,18 +6,26 @@ use crate::diagnostic::Severity;
 use crate::suggest::nearest;
 use crate::words::{Word, blank, words};
 
-/// What may follow `#@`.
 pub(super) const ACCEPT: &str = "accept";
+pub(super) const NEXT: &str = "next";
+/// What may follow `#@`.
+pub(super) const WORDS: [&str; 2] = [ACCEPT, NEXT];
 
-/// `#@` or `#@?`, alone or with the one known word.
+/// `#@` or `#@?`, alone or with a known word.
 pub(super) fn is_extension(word: &str) -> bool {
     let Some(rest) = word.strip_prefix("#@") else { return false };
     let rest = rest.strip_prefix('?').unwrap_or(rest);
-    rest.is_empty() || rest == ACCEPT
+    rest.is_empty() || WORDS.contains(&rest)
+}
+
+/// Does one of our words follow the `#@`?
+pub(super) fn is_known(rest: &[u8]) -> bool {
+    let found = words(rest.strip_prefix(b"?").unwrap_or(rest), 0, blank);
+    found.first().is_some_and(|word| WORDS.contains(&word.text.as_str()))
 }
 
 impl Reader<'_> {
-    /// `#@ accept N`. Anything else behind `#@` is a fault, or with `#@?` a note.
+    /// One `#@` line. An unknown word behind `#@` is a fault, or with `#@?` a note.
     pub(super) fn extension(&mut self, start: usize, rest: &[u8]) {
         let sign = start.saturating_sub(2)..start;
         let (maybe, found) = match rest.strip_prefix(b"?") {
@@ -25,11 +33,16 @@ impl Reader<'_> {
             None => (false, words(rest, start, blank)),
         };
         let texts: Vec<&str> = found.iter().map(|word| word.text.as_str()).collect();
+        let named = |n| Some((number(n)?, sign.start..found.last().map_or(start, |word| word.span.end)));
         let (severity, code, message, label) = match texts[..] {
-            [ACCEPT, n] if number(n).is_some() => {
-                let span = sign.start..found.last().map_or(start, |word| word.span.end);
-                self.accept.extend(number(n).map(|n| (n, span)));
+            [ACCEPT, n] if number(n).is_some() => return self.accept.extend(named(n)),
+            [NEXT, n] if number(n).is_some() && self.next.is_none() => {
+                self.next = named(n);
                 return;
+            }
+            [NEXT, ..] => {
+                let message = "`#@ next` stands once, followed by the number of one key, 0 to 15";
+                (Severity::Error, "bad-next", message, "for example: #@ next 2")
             }
             [] => (Severity::Error, "empty-extension", "`#@` without a word", "for example: #@ accept 1"),
             [ACCEPT, ..] => {
@@ -41,8 +54,11 @@ impl Reader<'_> {
                 (Severity::Note, "extension-skipped", message, "skipped, as `#@?` asks")
             }
             [word, ..] => {
-                let near = nearest(word, [ACCEPT]).is_some();
-                let label = if near { "probably `accept` was meant" } else { "the word of authkeys is `accept`" };
+                let label = match nearest(word, WORDS) {
+                    Some(ACCEPT) => "probably `accept` was meant",
+                    Some(_) => "probably `next` was meant",
+                    None => "the words of authkeys are `accept` and `next`",
+                };
                 (Severity::Error, "unknown-extension", "the extension word behind `#@` is not known", label)
             }
         };

@@ -1,8 +1,8 @@
 //! The lines of authkeys, and its permissions.
-//! No message, label or suggestion made here may hold any word but numbers, `accept` and the names of methods.
+//! No message, label or suggestion made here may hold any word but numbers, `accept`, `next` and the names of methods.
 //! Not here: what follows from keys that can be read (verdict.rs).
 
-use super::accept::{ACCEPT, is_extension};
+use super::accept::{WORDS, is_extension};
 use super::verdict::{Keyring, is_label, judge};
 use super::{AuthKeys, Key, Method};
 use crate::diagnostic::{Diagnostic, FileKind, Page, Place, Severity, too_many};
@@ -12,8 +12,10 @@ use crate::words::{Word, blank, lines, words};
 use std::ops::Range;
 use zeroize::Zeroizing;
 
-pub(super) const METHODS: [&str; 3] = ["crc", "md5", "sha1"];
-pub(super) const MAKE_KEY: &str = "make a key with: head -c 20 /dev/urandom | sha1sum | cut -c1-40";
+pub(super) const METHODS: [&str; 4] = ["crc", "md5", "sha1", "sealed"];
+pub(crate) const MAKE_KEY: &str = "make a key with: systole keygen (beside a Heartbeat: systole keygen --method sha1)";
+/// A sealed key is 256 bits in hex. A word that somebody made up would be the weakest part of it.
+const SEALED_DIGITS: usize = 64;
 
 /// Reads the file; keys come back only when nothing is wrong with them.
 pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) -> Option<AuthKeys> {
@@ -21,7 +23,8 @@ pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>)
     let errors = |found: &[Diagnostic]| found.iter().filter(|d| d.severity == Severity::Error).count();
     let before = errors(found);
     permissions(page, file, my_uid, found);
-    let mut reader = Reader { page, found, active: None, tried: false, keys: Vec::new(), accept: Vec::new() };
+    let mut reader =
+        Reader { page, found, active: None, tried: false, keys: Vec::new(), accept: Vec::new(), next: None };
     for line in lines(&file.text) {
         if too_many(page, reader.found) {
             break;
@@ -71,7 +74,7 @@ pub(super) fn at(
     Diagnostic { place, ..Diagnostic::of_file(severity, code, page.file, page.path, message) }
 }
 
-/// Only leading words that are numbers, `auth`, methods or `#@ accept` are shown; spans never reach beyond them.
+/// Only leading words that are numbers, `auth`, methods or words of `#@` are shown; spans never reach beyond them.
 fn mask(line: &[u8]) -> String {
     let mut shown = 0;
     let found = words(line, 0, blank);
@@ -80,7 +83,7 @@ fn mask(line: &[u8]) -> String {
         let number = word.text.len() <= 2 && word.text.bytes().all(|b| b.is_ascii_digit());
         let plain = match index {
             0 if extension => true,
-            1 | 2 if extension => number || word.text == ACCEPT,
+            1 | 2 if extension => number || WORDS.contains(&word.text.as_str()),
             0 => number || word.text == "auth",
             1 => METHODS.contains(&word.text.as_str()) || (number && found.first().is_some_and(|w| w.text == "auth")),
             _ => false,
@@ -105,6 +108,7 @@ pub(super) struct Reader<'a> {
     tried: bool,
     keys: Vec<(Key, Range<usize>)>,
     pub(super) accept: Vec<(u8, Range<usize>)>,
+    pub(super) next: Option<(u8, Range<usize>)>,
 }
 
 impl Reader<'_> {
@@ -174,13 +178,14 @@ impl Reader<'_> {
             "crc" => Method::Crc,
             "md5" => Method::Md5,
             "sha1" => Method::Sha1,
+            "sealed" => Method::Sealed,
             other => {
                 let label = nearest(other, METHODS)
                     .map_or("not known".to_owned(), |near| format!("probably `{near}` was meant"));
                 return self.report(
                     "unknown-method",
                     method_word,
-                    format!("the method of key {index} is not crc, md5 or sha1"),
+                    format!("the method of key {index} is not crc, md5, sha1 or sealed"),
                     label,
                 );
             }
@@ -189,20 +194,8 @@ impl Reader<'_> {
         let behind = if method == Method::Crc { 1 } else { 2 };
         self.trailing(word, rest.get(behind..).unwrap_or_default());
         let remark = secret.starts_with(b"#");
-        match (method, secret.is_empty()) {
-            (Method::Crc, false) if !remark => {
-                return self.report(
-                    "crc-with-key",
-                    method_word,
-                    format!("key {index} has the method crc, which takes no key"),
-                    "sha1 takes one",
-                );
-            }
-            (Method::Md5 | Method::Sha1, true) => {
-                let label = "the form is: 1 sha1 KEY";
-                return self.report("no-key", method_word, format!("key {index} has a method but no key"), label);
-            }
-            _ => {}
+        if let Some((code, message, label)) = unfit(method, secret) {
+            return self.report(code, method_word, format!("key {index} {message}"), label);
         }
         // `sha1sum` prints a dash behind what it read from a pipe.
         let harmless = |w: &Word| w.text.starts_with('#') || matches!(w.text.as_str(), "-" | "*-");
@@ -213,12 +206,16 @@ impl Reader<'_> {
         if self.keys.iter().any(|(key, _)| key.index == index) {
             return self.report("key-twice", word, format!("there is already a key {index}"), "give it another number");
         }
-        let secret = if method == Method::Crc { Vec::new() } else { secret.to_vec() };
+        let secret = match method {
+            Method::Crc => Vec::new(),
+            Method::Md5 | Method::Sha1 => secret.to_vec(),
+            Method::Sealed => secret.to_ascii_lowercase(),
+        };
         self.keys.push((Key { index, method, secret: Zeroizing::new(secret) }, word.span.start..method_word.span.end));
     }
 
     fn finish(self) -> Option<AuthKeys> {
-        let Reader { page, found, active, tried, keys, accept } = self;
+        let Reader { page, found, active, tried, keys, accept, next } = self;
         let whole = |code, message: &str| at(page, Severity::Error, code, &(0..0), message);
         let Some((active, span)) = active else {
             if tried {
@@ -233,7 +230,7 @@ impl Reader<'_> {
                     // The lines after the edit hold the key; this one does not.
                     fixed.suggest(format!("auth {}", key.index))
                 }
-                None => diagnostic.note("and a key: `1 sha1 KEY`").note(MAKE_KEY),
+                None => diagnostic.note("and a key: `1 sealed KEY`").note(MAKE_KEY),
             });
             return None;
         };
@@ -253,7 +250,7 @@ impl Reader<'_> {
             );
             return None;
         }
-        judge(page, &Keyring { active, keys: &keys, accept: &accept }, found);
+        judge(page, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
         if let Some((_, key)) = keys.iter().find(|(key, at)| key.index == active && at.start < span.start) {
             let message =
                 format!("Heartbeat wants `auth {active}` before the line of that key; here the order does not matter");
@@ -261,8 +258,29 @@ impl Reader<'_> {
         }
         let mut accept: Vec<u8> = accept.into_iter().map(|(index, _)| index).collect();
         accept.dedup();
-        Some(AuthKeys { active, keys: keys.into_iter().map(|(key, _)| key).collect(), accept })
+        let next = next.map(|(index, _)| index);
+        Some(AuthKeys { active, keys: keys.into_iter().map(|(key, _)| key).collect(), accept, next })
     }
+}
+
+/// Why that is no secret for this method: the code, the rest of a sentence about the key, and a label.
+fn unfit(method: Method, secret: &[u8]) -> Option<(&'static str, String, String)> {
+    let (code, message, label) = match method {
+        Method::Crc if secret.is_empty() || secret.starts_with(b"#") => return None,
+        Method::Crc => ("crc-with-key", "has the method crc, which takes no key".into(), "sha1 takes one".into()),
+        _ if secret.is_empty() => ("no-key", "has a method but no key".into(), format!("the form is: 1 {method} KEY")),
+        Method::Md5 | Method::Sha1 => return None,
+        Method::Sealed => {
+            let what = match secret.iter().position(|byte| !byte.is_ascii_hexdigit()) {
+                Some(place) => format!("character {} of this one is none", place + 1),
+                None if secret.len() == SEALED_DIGITS => return None,
+                None => format!("this one has {}", secret.len()),
+            };
+            let label = "copy the whole line from the other node, or make one with: systole keygen";
+            ("bad-sealed-key", format!("is sealed, which takes {SEALED_DIGITS} hex digits; {what}"), label.into())
+        }
+    };
+    Some((code, message, label))
 }
 
 /// 0 to 15, digits only.

@@ -25,7 +25,17 @@ impl Protection {
         let name = |key: &KeyName| format!("{} (key {})", key.method, key.index);
         let others: Vec<String> = self.accepted.iter().map(name).collect();
         let also = if others.is_empty() { String::new() } else { format!(", also accepted: {}", others.join(", ")) };
-        format!("frames are signed with {}{also}", name(&self.signs))
+        match self.signs.method {
+            Method::Sealed => format!("frames are sealed with key {}{also}", self.signs.index),
+            _ => format!("frames are signed with {}{also}", name(&self.signs)),
+        }
+    }
+
+    /// What the signing key lacks beside a sealed one, and how to get that.
+    pub fn lacks(&self) -> Option<&'static str> {
+        (self.signs.method != Method::Sealed).then_some(
+            "they are not encrypted: a listener reads who holds what. Once both nodes run Systole: systole keys rotate",
+        )
     }
 
     /// A warning of one line, if any sender on the network can pose as a node: why, and what to do.
@@ -33,7 +43,7 @@ impl Protection {
         const WHO: &str = "any sender on this network can move or stop the service";
         if self.signs.method == Method::Crc {
             return Some(format!(
-                "crc (key {}) protects nothing: {WHO}; `systole check` says how to change to sha1",
+                "crc (key {}) protects nothing: {WHO}; `systole keys rotate` changes to a real key",
                 self.signs.index
             ));
         }
@@ -52,8 +62,7 @@ impl AuthKeys {
         let name = |key: &Key| KeyName { index: key.index, method: key.method };
         let signs = self.active_key()?;
         let accepted = |key: &&Key| {
-            key.index != signs.index
-                && (key.method != Method::Crc || signs.method == Method::Crc || self.accept.contains(&key.index))
+            key.index != signs.index && (!key.method.is_weaker_than(signs.method) || self.accept.contains(&key.index))
         };
         Some(Protection { signs: name(signs), accepted: self.keys.iter().filter(accepted).map(name).collect() })
     }

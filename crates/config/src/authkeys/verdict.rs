@@ -14,7 +14,8 @@ const WORD_MAX: usize = 24;
 /// Secrets with fewer different bytes are a row of one key.
 const DIFFERENT_MIN: usize = 6;
 /// Keys that manuals and example files have published, in lower case.
-const EXAMPLES: [&str; 12] = [
+const EXAMPLES: [&str; 13] = [
+    "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
     "hi!",
     "hello!",
     "key",
@@ -35,20 +36,25 @@ pub(super) struct Keyring<'a> {
     pub keys: &'a [(Key, Range<usize>)],
     /// `#@ accept N`, each with its place.
     pub accept: &'a [(u8, Range<usize>)],
+    pub next: Option<&'a (u8, Range<usize>)>,
 }
 
 /// Judges the whole; the signing key must be among the keys.
 pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
     let Some((signs, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
-    for (key, span) in ring.keys.iter().filter(|(key, _)| key.method == Method::Crc) {
-        found.push(if signs.method == Method::Crc {
-            crc(page, ring, key, span)
-        } else if ring.accept.iter().any(|(index, _)| *index == key.index) {
-            crc_accepted(page, key, signs, span)
-        } else {
-            crc_refused(page, key, signs, span)
-        });
+    for (key, span) in ring.keys {
+        if key.method.is_weaker_than(signs.method) {
+            let accepted = ring.accept.iter().any(|(index, _)| *index == key.index);
+            found.push(if accepted {
+                weaker_accepted(page, key, signs, span)
+            } else {
+                weaker_refused(page, key, signs, span)
+            });
+        } else if key.method == Method::Crc {
+            found.push(crc(page, ring, key, span));
+        }
     }
+    found.extend(ring.next.map(|(index, span)| next(page, ring, *index, span)));
     for (index, span) in ring.accept {
         found.extend(accept(page, ring, signs, *index, span));
     }
@@ -64,38 +70,40 @@ fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Di
     if !active {
         return diagnostic.note("take this line out");
     }
-    let keyed = ring.keys.iter().find(|(other, _)| other.method != Method::Crc).map(|(other, _)| other);
-    let free = (1..=15).find(|index| ring.keys.iter().all(|(other, _)| other.index != *index));
-    let (number, method) = keyed.map_or((free.unwrap_or(0), Method::Sha1), |other| (other.index, other.method));
     diagnostic
         .note(MAKE_KEY)
         .note("both nodes need the same line; --fix leaves crc, because it cannot reach the other node")
-        .note("without an outage: each step on every node, one node after the other, each restarted before the next")
-        .note(format!("step 1: add `{number} {method} KEY` and `#@ accept {0}`; crc still signs", key.index))
-        .note(format!("step 2: write `auth {number}`; frames of nodes that still sign with crc are accepted"))
-        .note(format!("step 3: take `{0} crc` and `#@ accept {0}` out; now nobody without the key is heard", key.index))
-        .suggest(format!("{} sha1 KEY", key.index))
+        .note("a running pair changes its key without an outage: systole keys rotate")
+        .suggest(format!("{} sealed KEY", key.index))
 }
 
-fn crc_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+fn weaker_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+    let (code, who) = match key.method {
+        Method::Crc => ("crc-accepted", "any sender on this network"),
+        _ => ("open-key-accepted", "anybody who has it"),
+    };
     let message = format!(
-        "key {} (crc) is accepted beside key {} ({}): any sender on this network can still move or stop the service",
-        key.index, signs.index, signs.method
+        "key {} ({}) is accepted beside key {} ({}): {who} can still move or stop the service",
+        key.index, key.method, signs.index, signs.method
     );
-    at(page, Severity::Warning, "crc-accepted", span, message)
+    at(page, Severity::Warning, code, span, message)
         .label(format!("the door that `#@ accept {}` holds open", key.index))
         .note(format!(
-            "when every node has `auth {1}`, take `{0} crc` and `#@ accept {0}` out on all of them",
-            key.index, signs.index
+            "when every node has `auth {1}`, take `{0} {2}` and `#@ accept {0}` out on all of them",
+            key.index, signs.index, key.method
         ))
 }
 
-fn crc_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+fn weaker_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+    let (code, why) = match key.method {
+        Method::Crc => ("crc-refused", "a check sum beside it would let everybody in"),
+        _ => ("open-key-refused", "an open form beside it would be a way around the seal"),
+    };
     let message = format!(
-        "key {} (crc) is refused, because key {} ({}) signs: a check sum beside it would let everybody in",
-        key.index, signs.index, signs.method
+        "key {} ({}) is refused, because key {} ({}) signs: {why}",
+        key.index, key.method, signs.index, signs.method
     );
-    at(page, Severity::Warning, "crc-refused", span, message)
+    at(page, Severity::Warning, code, span, message)
         .label("frames signed with it count as silence")
         .note(format!(
             "a node that still signs with it is not heard, and both would serve; while you change keys, add `#@ accept {}`",
@@ -107,17 +115,39 @@ fn crc_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> D
 /// An accept line that names nothing, or that changes nothing.
 fn accept(page: Page<'_>, ring: &Keyring<'_>, signs: &Key, index: u8, span: &Range<usize>) -> Option<Diagnostic> {
     let Some((key, _)) = ring.keys.iter().find(|(key, _)| key.index == index) else {
-        let message = format!("`#@ accept` names key {index}, which is not there");
-        let numbers: Vec<String> = ring.keys.iter().map(|(key, _)| key.index.to_string()).collect();
-        let label = format!("there are: {}", numbers.join(", "));
-        return Some(at(page, Severity::Error, "accept-no-such-key", span, message).label(label));
+        return Some(no_such_key(page, ring, ("accept", "accept-no-such-key"), index, span));
     };
     let message = match (key.method, signs.method) {
         (Method::Crc, Method::Crc) => format!("key {index} is accepted without this line as long as a crc signs"),
-        (Method::Crc, _) => return None,
-        _ => format!("key {index} ({}) is accepted without this line; only a crc needs it", key.method),
+        (method, signs) if method.is_weaker_than(signs) => return None,
+        _ => format!(
+            "key {index} ({}) is accepted without this line; only a key weaker than the signing one needs it",
+            key.method
+        ),
     };
     Some(at(page, Severity::Note, "accept-idle", span, message))
+}
+
+/// A change of keys that has not ended.
+fn next(page: Page<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
+    if ring.keys.iter().all(|(key, _)| key.index != index) {
+        return no_such_key(page, ring, ("next", "next-no-such-key"), index, span);
+    }
+    at(page, Severity::Warning, "rotation-unfinished", span, format!("the change to key {index} has not ended"))
+        .label("the old key is still accepted")
+        .note("go on with it on every node: systole keys rotate")
+}
+
+fn no_such_key(
+    page: Page<'_>,
+    ring: &Keyring<'_>,
+    (word, code): (&str, &'static str),
+    index: u8,
+    span: &Range<usize>,
+) -> Diagnostic {
+    let numbers: Vec<String> = ring.keys.iter().map(|(key, _)| key.index.to_string()).collect();
+    at(page, Severity::Error, code, span, format!("`#@ {word}` names key {index}, which is not there"))
+        .label(format!("there are: {}", numbers.join(", ")))
 }
 
 fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnostic>) {

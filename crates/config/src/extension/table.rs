@@ -55,7 +55,7 @@ const fn free(place: Place, name: &'static str, example: &'static str, text: &'s
 pub const EXTENSIONS: &[Extension] = &[
     ha_cf(
         "profile",
-        &["tutorial", "default", "fast"],
+        &["tutorial", "default", "fast", "fastest"],
         "#@ profile default",
         "keepalive, warntime, deadtime and initdead that go together; a line with a time of its own goes before it",
     ),
@@ -162,6 +162,12 @@ pub const EXTENSIONS: &[Extension] = &[
         Place::Authkeys,
         "accept",
         "#@ accept 1",
-        "frames with this `crc` key are believed beside a key with a secret, for the days in which a pair changes its keys",
+        "frames with this key are believed although a stronger one signs, while a pair changes its keys",
+    ),
+    free(
+        Place::Authkeys,
+        "next",
+        "#@ next 2",
+        "`systole keys rotate` is changing to this key, and takes the line out at the end",
     ),
 ];

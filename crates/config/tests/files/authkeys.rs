@@ -1,9 +1,10 @@
 //! authkeys: keys, faults, permissions, and that no secret is ever shown.
 
 use crate::common::{brief, full, nico, with_authkeys};
-use systole_config::{DirectoryFact, FileKind, Method, Severity, fix, read};
+use systole_config::{DirectoryFact, FileKind, Key, Method, Rotation, Severity, fix, read};
 
 const SECRET: &str = "Tr0ub4dor&3-and-more";
+const SEALED: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
 
 fn said(text: &str) -> Vec<String> {
     let reading = read(&with_authkeys(text), &nico());
@@ -67,15 +68,45 @@ fn faults_and_their_places() {
         (format!("auth 1 #@ accept 1\n1 sha1 {s}\n"), &["error extension-not-alone authkeys:1:1"]),
         (format!("auth 1\n1 sha1 {s}\n2 md5 {s}\n"), &["warning same-secret authkeys:3:1"]),
     ] {
-        assert_eq!(said(&text), expected, "{text}");
-        let reading = read(&with_authkeys(&text), &nico());
-        let shown: String = reading.diagnostics.iter().map(full).collect();
-        assert!(!shown.contains(s), "{shown}");
-        assert!(!format!("{reading:?}").contains(s), "debug of the reading");
-        assert!(!serde_json::to_string(&reading.diagnostics).unwrap().contains(s));
-        let fixed = fix(&with_authkeys(&text), &nico());
-        assert!(!format!("{fixed:?}").contains(s), "debug of the fix");
+        is_said_without(s, &text, expected);
     }
+}
+
+fn is_said_without(secret: &str, text: &str, expected: &[&str]) {
+    assert_eq!(said(text), expected, "{text}");
+    let reading = read(&with_authkeys(text), &nico());
+    let shown: String = reading.diagnostics.iter().map(full).collect();
+    assert!(!shown.contains(secret), "{shown}");
+    assert!(!format!("{reading:?}").contains(secret), "debug of the reading");
+    assert!(!serde_json::to_string(&reading.diagnostics).unwrap().contains(secret));
+    let fixed = fix(&with_authkeys(text), &nico());
+    assert!(!format!("{fixed:?}").contains(secret), "debug of the fix");
+}
+
+#[test]
+fn faults_around_a_sealed_key() {
+    let (start, cut) = (format!("auth 1\n1 sealed {SEALED}\n"), &SEALED[..40]);
+    for (more, expected) in [
+        (String::new(), &[][..]),
+        (format!("2 sealed {cut}\n"), &["error bad-sealed-key authkeys:3:3"]),
+        (format!("2 sealed {}O\n", &SEALED[..63]), &["error bad-sealed-key authkeys:3:3"]),
+        (format!("2 sealed {}\n", SEALED.to_uppercase()), &["warning same-secret authkeys:3:1"]),
+        (format!("2 sealed {}\n", "0123456789abcdef".repeat(4)), &["warning weak-secret authkeys:3:1"]),
+        ("2 sealed\n".into(), &["error no-key authkeys:3:3"]),
+        (format!("2 sha1 {SECRET}\n"), &["warning open-key-refused authkeys:3:1"]),
+        (format!("2 sha1 {SECRET}\n#@ accept 2\n"), &["warning open-key-accepted authkeys:3:1"]),
+        ("#@ next 1\n".into(), &["warning rotation-unfinished authkeys:3:1"]),
+        ("#@ next 2\n".into(), &["error next-no-such-key authkeys:3:1"]),
+        (format!("#@ next {SEALED}\n"), &["error bad-next authkeys:3:1"]),
+    ] {
+        is_said_without(cut, &format!("{start}{more}"), expected);
+    }
+}
+
+fn rotation(text: &[u8]) -> Rotation {
+    let mut file = with_authkeys("").authkeys.unwrap();
+    file.text = text.to_vec().into();
+    Rotation::of(&file, 0).unwrap()
 }
 
 #[test]
@@ -110,28 +141,38 @@ fn secrets_that_can_be_guessed_are_told() {
 }
 
 #[test]
-fn the_way_from_crc_to_sha1_has_no_step_at_which_a_node_is_deaf() {
-    let s = SECRET;
-    let steps = [
-        "auth 1\n1 crc\n".to_owned(),
-        format!("auth 1\n1 crc\n2 sha1 {s}\n#@ accept 1\n"),
-        format!("auth 2\n1 crc\n2 sha1 {s}\n#@ accept 1\n"),
-        format!("auth 2\n2 sha1 {s}\n"),
-    ];
-    let protection = |text: &str| read(&with_authkeys(text), &nico()).authkeys.unwrap().protection().unwrap();
-    for pair in steps.windows(2) {
-        let [old, new] = [&pair[0], &pair[1]].map(|text| protection(text));
-        let hears = |who: &systole_config::Protection, whom: &systole_config::Protection| {
-            who.signs == whom.signs || who.accepted.contains(&whom.signs)
-        };
-        assert!(hears(&old, &new) && hears(&new, &old), "{old:?} {new:?}");
+fn no_change_from_any_key_to_any_has_a_step_at_which_a_node_is_deaf() {
+    let methods = [Method::Crc, Method::Sha1, Method::Sealed];
+    for (from, to) in methods.into_iter().flat_map(|from| methods.map(|to| (from, to))) {
+        let old = Key::drawn(15, from, &[0x12; 32]).line();
+        let before = rotation(&[&b"# ours\r\n auth 15 # signs\n"[..], &old, b"# the end"].concat());
+        let new = Key::drawn(before.free_number().unwrap(), to, &[0x34; 32]);
+        assert_eq!(Rotation::handed(&new.line()).as_ref(), Ok(&new));
+        let accepts = rotation(&before.accepting(&new).unwrap());
+        let signs = rotation(&accepts.signing(&new));
+        let last = signs.alone(&new);
+        assert_eq!(*last, [&b"# ours\nauth 1 # signs\n# the end\n"[..], &new.line()].concat());
+        assert_eq!([accepts.next(), signs.next()], [Some(&new); 2]);
+        for pair in [before, accepts, signs, rotation(&last)].map(|step| step.keys().protection().unwrap()).windows(2) {
+            for (who, whom) in [(&pair[0], &pair[1]), (&pair[1], &pair[0])] {
+                assert!(who.signs == whom.signs || who.accepted.contains(&whom.signs), "{who:?} {whom:?}");
+            }
+        }
     }
-    // And check says these steps.
-    let reading = read(&with_authkeys(&steps[0]), &nico());
-    let shown: String = reading.diagnostics.iter().map(full).collect();
-    for part in ["add `2 sha1 KEY` and `#@ accept 1`", "write `auth 2`", "take `1 crc` and `#@ accept 1` out"] {
-        assert!(shown.contains(part), "{shown}");
+}
+
+#[test]
+fn a_handed_line_is_read_as_it_was_meant_and_replaces_no_key_in_use() {
+    let key = Rotation::handed(format!("2 sealed {SEALED}").as_bytes()).unwrap();
+    for line in [format!("  2\tsealed {}\r\n", SEALED.to_uppercase()), format!("\u{feff}2 sealed {SEALED} \n")] {
+        assert_eq!(Rotation::handed(line.as_bytes()).as_ref(), Ok(&key), "{line:?}");
     }
+    for line in ["", "\n", SEALED, "2 sealed", "auth 2"] {
+        assert!(!Rotation::handed(line.as_bytes()).unwrap_err().contains(SEALED));
+    }
+    assert!(rotation(b"auth 2\n2 crc\n").accepting(&key).unwrap_err().contains("another key 2"));
+    let mistyped = rotation(b"auth 1\n1 crc\n2 sha1 typo\n#@ next 2\n").accepting(&key).unwrap();
+    assert_eq!(*mistyped, format!("auth 1\n1 crc\n2 sealed {SEALED}\n#@ next 2\n").into_bytes());
 }
 
 #[test]

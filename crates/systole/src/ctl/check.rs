@@ -7,6 +7,7 @@ mod summary;
 mod write;
 
 pub use render::render;
+pub use write::replace;
 
 use super::output;
 use crate::ctl::rehearse::level;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use systole_wire::{FRAME_MAX, Frame, Keys, Reject, TextStream, Value, decode_net};
+use systole_wire::{FRAME_MAX, Frame, Keys, Reject, TextStream, Value, decode_datagram, decode_net, sealed};
 
 /// Every frame was accepted.
 pub const ALL_ACCEPTED: u8 = 0;
@@ -36,7 +36,7 @@ pub struct DecodeArgs {
 /// `--form`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum FormChoice {
-    /// One frame of netstrings, as in a datagram
+    /// One frame, as in a datagram
     Net,
     /// Frames of lines, as on a serial line
     Text,
@@ -115,7 +115,9 @@ fn decode_file(file: &str, bytes: &[u8], form: FormChoice, keys: &Keys, out: &mu
     let net = match form {
         FormChoice::Net => true,
         FormChoice::Text => false,
-        FormChoice::Auto => bytes.starts_with(b"###"),
+        FormChoice::Auto => {
+            bytes.starts_with(b"###") || sealed::is_sealed(bytes) && !bytes.windows(4).any(|four| four == b">>>\n")
+        }
     };
     let mut accepted = true;
     let mut put = |result: Result<&Frame, Reject>| {
@@ -125,7 +127,7 @@ fn decode_file(file: &str, bytes: &[u8], form: FormChoice, keys: &Keys, out: &mu
     if bytes.is_empty() {
         put(Err(Reject::Empty))?;
     } else if net {
-        let frame = decode_net(bytes, keys);
+        let frame = if sealed::is_sealed(bytes) { decode_datagram(bytes, keys) } else { decode_net(bytes, keys) };
         put(frame.as_ref().map(|f| f.get()).map_err(|reject| *reject))?;
     } else if !holds_start(bytes) {
         put(Err(Reject::NoStart))?;

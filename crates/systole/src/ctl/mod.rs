@@ -15,6 +15,7 @@ mod diff;
 mod directories;
 mod drill;
 mod history;
+mod keys;
 mod maintenance;
 mod output;
 mod rehearse;
@@ -25,7 +26,6 @@ mod top;
 mod web;
 mod why;
 
-use crate::files::keys;
 use crate::hands;
 use crate::paths::Paths;
 use clap::{Parser, Subcommand};
@@ -106,6 +106,14 @@ enum Command {
     ///
     /// Exit status: 0 fine, 1 warnings, 2 errors.
     Check(check::CheckArgs),
+    /// Print an authkeys with a new key, for a new pair
+    ///
+    /// Exit status: 0 done, 1 refused, with the reason.
+    Keygen(keys::KeygenArgs),
+    /// Show the key of each node, or change it on a running pair in three steps
+    ///
+    /// Exit status: 0 done, 1 refused or not finished, with the reason, 3 no daemon runs here.
+    Keys(keys::KeysArgs),
     /// Show the lines of the configuration in which the other nodes differ from this one
     ///
     /// Exit status: 0 all the same, 1 some differ, 2 of some node it is not known, 3 no daemon runs here.
@@ -170,7 +178,9 @@ pub fn main() -> ExitCode {
         Command::Maintenance(arguments) => maintenance::run(&arguments, &paths),
         Command::Cleanup(arguments) => ask::cleanup(&arguments, &paths),
         Command::Check(arguments) => check::run(&arguments, &paths),
-        Command::Decode(arguments) => decode::main(&arguments, keys::of_file),
+        Command::Keygen(arguments) => keys::keygen(&arguments, &paths),
+        Command::Keys(arguments) => keys::run(&arguments, &paths),
+        Command::Decode(arguments) => decode::main(&arguments, crate::files::keys::of_file),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Plan(arguments) => rehearse::situation::run(&arguments, &paths),

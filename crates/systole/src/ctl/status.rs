@@ -2,6 +2,7 @@
 //! Not here: the verdict (verdict), the page for people (page).
 
 mod groups;
+pub mod keys;
 mod page;
 mod seen;
 mod table;

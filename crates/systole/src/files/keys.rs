@@ -21,8 +21,8 @@ pub struct OfNode {
 /// # Errors
 /// As [`of_file`].
 pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, String> {
-    let there = std::fs::metadata(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    let (file, read) = read(path, there.mode(), there.uid())?;
+    let file = source(path)?;
+    let read = read(&file)?;
     let keys = wire_keys(&read).map_err(|why| format!("{}: {why}", path.display()))?;
     let unkept = accepted::keep_keys(state_dir, &file).err();
     Ok(OfNode { keys, protection: read.protection(), unkept })
@@ -33,19 +33,28 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, String> {
 /// # Errors
 /// A sentence without any secret in it.
 pub fn of_file(path: &Path) -> Result<Keys, String> {
-    wire_keys(&read(path, 0o600, 0)?.1).map_err(|why| format!("{}: {why}", path.display()))
+    wire_keys(&read(&SourceFile { mode: 0o600, uid: 0, ..source(path)? })?)
+        .map_err(|why| format!("{}: {why}", path.display()))
 }
 
-fn read(path: &Path, mode: u32, uid: u32) -> Result<(SourceFile, AuthKeys), String> {
+/// The file as it lies there.
+///
+/// # Errors
+/// A sentence.
+pub fn source(path: &Path) -> Result<SourceFile, String> {
     let named = |why: String| format!("{}: {why}", path.display());
     let there = std::fs::metadata(path).map_err(|error| named(error.to_string()))?;
     if !there.is_file() || there.len() > FILE_MAX as u64 {
         return Err(named(format!("no regular file of at most {FILE_MAX} bytes")));
     }
     let text = std::fs::read(path).map_err(|error| named(error.to_string()))?;
-    let file = SourceFile { path: path.to_owned(), text: text.into(), mode, uid };
-    match read_authkeys(&file, rustix::process::geteuid().as_raw()) {
-        (_, Some(keys)) => Ok((file, keys)),
+    Ok(SourceFile { path: path.to_owned(), text: text.into(), mode: there.mode() & 0o7777, uid: there.uid() })
+}
+
+fn read(file: &SourceFile) -> Result<AuthKeys, String> {
+    let named = |why: String| format!("{}: {why}", file.path.display());
+    match read_authkeys(file, rustix::process::geteuid().as_raw()) {
+        (_, Some(keys)) => Ok(keys),
         (found, None) => {
             let first = found.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
             Err(named(first.map_or_else(|| "no keys".to_owned(), |diagnostic| diagnostic.message.clone())))
@@ -62,10 +71,12 @@ pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, String> {
         Method::Crc => systole_wire::Method::Crc,
         Method::Md5 => systole_wire::Method::Md5,
         Method::Sha1 => systole_wire::Method::Sha1,
+        Method::Sealed => systole_wire::Method::Sealed,
     };
     let keys = authkeys.keys.iter().map(|k| (k.index, method(k.method), k.secret().to_vec()));
     let keys = Keys::new(authkeys.active, keys);
-    authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index)).map_err(|e| e.to_string())
+    let keys = authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index));
+    authkeys.next.iter().fold(keys, |keys, index| keys?.change_to(*index)).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ pub struct Inbox {
     pub requests: Receiver<Request>,
     pub signals: Vec<(&'static str, Signal)>,
     /// What to say in heart's name when it has died and everything is released.
-    pub last_words: Vec<Message>,
+    pub last_words: (Vec<Message>, u64),
     /// Nodes whose hands has said that heart died there, and when.
     pub died: BTreeMap<NodeName, Instant>,
     /// What came before hands was ready for it.
@@ -176,7 +176,7 @@ impl Inbox {
             ToHands::Pulse { links, addresses } => self.neighbours.take_pulse(links, addresses),
             ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),
             ToHands::End => return Some(Next::End),
-            ToHands::LastWords { messages } => self.last_words = messages,
+            ToHands::LastWords { messages, life } => self.last_words = (messages, life),
             ToHands::Lines { from, body } => match Aside::of(&body) {
                 Some(Aside::Told(all)) => self.notices.told_elsewhere(all),
                 Some(Aside::Died) => drop(self.died.insert(from, Instant::now())),

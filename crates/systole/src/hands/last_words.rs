@@ -18,7 +18,7 @@ use systole_config::Medium;
 use systole_core::Message;
 use systole_sys::udp::OpenPort;
 use systole_sys::wait;
-use systole_wire::{Keys, Stamp, message};
+use systole_wire::{Session, Stamp};
 
 /// The kernel may need a moment to let go of what a dead process held.
 const DEAD_WITHIN: Duration = Duration::from_secs(1);
@@ -35,14 +35,15 @@ const LOOK: Duration = Duration::from_millis(5);
 ///
 /// # Errors
 /// Why nothing was said, for the log.
-pub async fn say(begin: &Begin, messages: Vec<Message>) -> Result<(), String> {
+pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> Result<(), String> {
     let begin = begin.clone();
     let said = tokio::task::spawn_blocking(move || {
         nobody_beats(&begin.run_dir)?;
         // The same file that heart read. If it has changed meanwhile, the peer refuses the goodbye, which
         // does no harm.
         let keys = keys::of_file(&begin.configuration.directory.join("authkeys"))?;
-        send(&begin, &keys, &messages)
+        let core = &begin.configuration.core;
+        send(&begin, Session::new(keys, &core.me, &core.nodes, life).posthumous(std::process::id()), &messages)
     });
     said.await.map_err(|e| e.to_string())?
 }
@@ -95,7 +96,7 @@ fn open(media: &mut Media, count: usize) -> Result<(), String> {
     if opened > 0 { Ok(()) } else { Err(format!("no medium opens ({})", whys.join("; "))) }
 }
 
-fn send(begin: &Begin, keys: &Keys, messages: &[Message]) -> Result<(), String> {
+fn send(begin: &Begin, mut session: Session, messages: &[Message]) -> Result<(), String> {
     let bell = Bell::new().map_err(|e| e.to_string())?;
     let mut media = Media::new(&begin.configuration, bell);
     let end = Instant::now() + SAID_WITHIN;
@@ -109,9 +110,9 @@ fn send(begin: &Begin, keys: &Keys, messages: &[Message]) -> Result<(), String> 
     let to_each =
         died.iter().flat_map(|died| others.clone().map(|to| Message { to: Some(to.clone()), ..died.clone() }));
     for said in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
-        let frame = message::encode(said, &stamp).map_err(|e| e.to_string())?;
+        let written = session.write(said, &stamp, None, media.has_line()).map_err(|e| e.to_string())?;
         // Not as a beat: of those a serial line keeps only the newest.
-        media.send(&frame, Weight::Word, keys, now);
+        media.send(written, Weight::Word, now);
     }
     while !media.is_flushed() && Instant::now() < end {
         std::thread::sleep(LOOK);

@@ -230,10 +230,10 @@ async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
     if !released {
         return;
     }
-    let messages = std::mem::take(&mut inbox.last_words);
+    let (messages, life) = std::mem::take(&mut inbox.last_words);
     // Later than that they have their verdict, and would only see this node come back to leave.
     if !messages.is_empty() && died.elapsed() < begin.configuration.core.timing.deadtime() {
-        match last_words::say(begin, messages).await {
+        match last_words::say(begin, messages, life).await {
             Ok(()) => inbox.log.say(Level::Crit, "The other nodes are told that everything here is released."),
             Err(why) => inbox.log.say(Level::Warn, &format!("The other nodes could not be told so: {why}.")),
         }
@@ -339,7 +339,7 @@ fn sit_down(
         decisions: decisions::Decisions::open(begin.run_dir.clone()),
         requests,
         signals: signals.collect::<std::io::Result<_>>().context("signal handlers")?,
-        last_words: Vec::new(),
+        last_words: Default::default(),
         died: Default::default(),
         held: VecDeque::new(),
     };

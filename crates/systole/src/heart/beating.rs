@@ -1,6 +1,7 @@
 //! The loop: wait, see whether we slept, hear everybody, let the core decide, carry it out.
 //! Not here: decisions. Nothing in this file may block, fork (except for a lost hands) or grow without bound.
 
+mod dozing;
 mod errands;
 mod hang;
 mod keeping;
@@ -11,6 +12,7 @@ mod rekeying;
 mod relaying;
 mod saying;
 mod stalls;
+mod waiting;
 
 use super::hands::Hands;
 use super::links::Links;
@@ -23,7 +25,6 @@ use crate::bridge::{Level, ToHands};
 use crate::files::keys::OfNode;
 use crate::media::background::{Background, Bell};
 use crate::media::{Change, Media};
-use rustix::event::{PollFd, PollFlags};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use systole_config::Configuration;
@@ -33,7 +34,8 @@ use systole_sys::netlink::Watch;
 use systole_sys::notify::{Notice, Notifier};
 use systole_sys::signals::Signals;
 use systole_sys::wait::{self, Timer};
-use systole_wire::Keys;
+use systole_wire::Session;
+use waiting::Source;
 
 /// After the goodbye: this long for hands to end and serial lines to empty.
 const FAREWELL_NS: u64 = 10_000_000_000;
@@ -48,10 +50,12 @@ pub struct Heart {
     /// What people call each group, by its key.
     labels: BTreeMap<String, String>,
     configuration: Configuration,
-    keys: Keys,
-    /// Others, while they are read.
+    session: Session,
+    /// Other keys, while they are read.
     new_keys: Option<Background<OfNode>>,
     media: Media,
+    /// Whether frames wake this process.
+    doze: dozing::Doze,
     pings: Pings,
     hands: Hands,
     signals: Signals,
@@ -96,24 +100,12 @@ pub struct Heart {
     _lock: std::fs::File,
 }
 
-/// Which descriptor became ready.
-#[derive(Clone, Copy)]
-enum Source {
-    Timer,
-    Signals,
-    Kernel,
-    Background,
-    Hands,
-    Medium(usize),
-    Pings,
-}
-
 impl Heart {
     /// # Errors
     /// A sentence: what the kernel refused.
     pub fn new(
         configuration: Configuration,
-        keys: Keys,
+        session: Session,
         identity: Identity,
         hands: Hands,
         signals: Signals,
@@ -125,15 +117,18 @@ impl Heart {
         let bell = Bell::new().map_err(|e| refused("a descriptor for events", e))?;
         let recorder = Recorder::new(hands.is_recording(), &configuration.core, &identity, Moment(now_ns));
         let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
+        let mut observer = Observer::new(&core, crate::VERSION);
+        observer.use_keys(session.keys().in_use());
         Ok(Heart {
             recorder,
-            observer: Observer::new(&core, crate::VERSION),
+            observer,
             periods_due_ns: 0,
             labels: systole_config::labels(&configuration.groups),
             core,
             media: Media::new(&configuration, bell.clone()),
+            doze: dozing::Doze::new(configuration.core.timing.keepalive()),
             pings: Pings::new(&configuration.pings),
-            keys,
+            session,
             new_keys: None,
             hands,
             signals,
@@ -193,40 +188,6 @@ impl Heart {
         }
     }
 
-    fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<Source>> {
-        let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
-        let wakes = wakes.into_iter().chain([self.device.as_ref().map(Watchdog::due_ns)]);
-        let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
-        // What is heard between two beats mostly leaves the moment as it is.
-        if at_ns != self.armed_ns {
-            self.timer.arm(at_ns)?;
-            self.armed_ns = at_ns;
-        }
-        let mut sources = vec![Source::Timer, Source::Signals, Source::Kernel, Source::Background];
-        let mut fds = vec![
-            PollFd::new(&self.timer, PollFlags::IN),
-            PollFd::new(&self.signals, PollFlags::IN),
-            PollFd::new(&self.watch, PollFlags::IN),
-            PollFd::new(&self.bell, PollFlags::IN),
-        ];
-        if let Some(fd) = self.hands.fd() {
-            let write = if self.hands.wants_to_write() { PollFlags::OUT } else { PollFlags::empty() };
-            sources.push(Source::Hands);
-            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
-        }
-        for (index, fd) in self.media.readable() {
-            sources.push(Source::Medium(index));
-            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
-        }
-        if let Some(fd) = self.pings.fd() {
-            sources.push(Source::Pings);
-            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
-        }
-        wait::poll(&mut fds, None)?;
-        let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
-        Ok(ready.map(|(_, source)| *source).collect())
-    }
-
     /// When hands is to be started again; after the goodbye no more.
     fn hands_due_ns(&self) -> Option<u64> {
         self.hands.start_again_at_ns().filter(|_| self.farewell_ns.is_none())
@@ -252,7 +213,10 @@ impl Heart {
                     self.hear_keys();
                 }
                 Source::Hands => self.hear_hands(),
-                Source::Medium(index) => self.hear_medium(*index),
+                Source::Medium(index) => self.hear_media([*index], false),
+                Source::Unwatched => {
+                    self.hear_media(self.media.readable().map(|(index, _)| index).collect::<Vec<_>>(), true)
+                }
                 Source::Pings => self.hear_pings(),
             }
         }
@@ -302,12 +266,17 @@ impl Heart {
 
     /// One input, then everything the core wants because of it.
     fn feed(&mut self, input: Input) {
+        self.feed_at(u64::MAX, input);
+    }
+
+    /// The same for an input that has waited since that moment.
+    fn feed_at(&mut self, at_ns: u64, input: Input) {
         let told = matches!(input, Input::Stalled { .. });
         if !told && self.has_slept(wait::monotonic_ns()) && input == Input::Tick {
             // What waited is heard first: the next turn begins at once.
             return;
         }
-        let now = Moment(wait::monotonic_ns());
+        let now = Moment(at_ns.min(wait::monotonic_ns()).max(self.moment_ns));
         self.moment_ns = now.0;
         // After the last word nothing is decided any more, and hands writes no more either.
         let recorder = if self.farewell_ns.is_none() { Some(&mut self.recorder) } else { None };

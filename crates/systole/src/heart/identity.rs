@@ -1,8 +1,10 @@
 //! The identity of this node in this life, from the state directory (crate::state), the wall clock and chance. Read and written before heart becomes real-time.
 
+use crate::machine::random;
 use crate::state::{self, Directory, Store, Writer};
 use std::path::Path;
 use systole_core::{Identity, Uuid};
+use systole_sys::wait;
 
 /// Loads or makes the identity, one generation further, with what is known of the peers. The strings are warnings: what
 /// could not be read or kept on disk.
@@ -11,7 +13,7 @@ use systole_core::{Identity, Uuid};
 /// Only when there is no randomness for a new identity; damaged files are replaced, because a node that does not
 /// start because a number is missing helps nobody.
 pub fn load(dir: &Path) -> Result<(Identity, Vec<String>), String> {
-    load_at(dir, systole_sys::wait::wall_ms() / 1000)
+    load_at(dir, wait::wall_ms() / 1000)
 }
 
 fn load_at(dir: &Path, now_s: u64) -> Result<(Identity, Vec<String>), String> {
@@ -22,18 +24,18 @@ fn load_at(dir: &Path, now_s: u64) -> Result<(Identity, Vec<String>), String> {
     Ok((Identity { chance, ..identity }, warnings))
 }
 
+/// The number that tells this run of heart from every other one in sealed frames. The clocks keep it apart where a machine has
+/// just booted and its randomness is poor.
+pub fn draw_life() -> u64 {
+    random().map_or(0, u64::from_ne_bytes) ^ (wait::wall_ms() << 22) ^ wait::monotonic_ns()
+}
+
 fn fresh_uuid() -> Result<Uuid, String> {
     let mut fresh: [u8; 16] = random().map_err(|e| format!("cannot make an identity: /dev/urandom: {e}"))?;
     // Version 4, variant 1 (RFC 9562, section 5.4).
     fresh[6] = (fresh[6] & 0x0f) | 0x40;
     fresh[8] = (fresh[8] & 0x3f) | 0x80;
     Ok(Uuid(fresh))
-}
-
-fn random<const COUNT: usize>() -> std::io::Result<[u8; COUNT]> {
-    let mut bytes = [0; COUNT];
-    std::io::Read::read_exact(&mut std::fs::File::open("/dev/urandom")?, &mut bytes)?;
-    Ok(bytes)
 }
 
 #[cfg(test)]

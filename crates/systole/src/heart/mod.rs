@@ -20,7 +20,7 @@ use std::process::ExitCode;
 use systole_config::{Configuration, LogTarget, Sources};
 use systole_sys::realtime::{self, RealtimeError};
 use systole_sys::signals::{Signal, Signals};
-use systole_wire::Keys;
+use systole_wire::{Keys, Session};
 
 /// Everything heart needs, read and checked.
 pub struct Start {
@@ -51,6 +51,7 @@ fn begin(start: Start) -> Result<beating::Heart, String> {
     make_dir(&start.paths.run_dir)?;
     let lock = lock(&start.paths.run_dir)?;
     let (identity, warning) = identity::load(&start.paths.state_dir)?;
+    let life = identity::draw_life();
     let unkept = accepted::keep(&start.paths.state_dir, &start.accepted).err();
     let listened = [Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::User1, Signal::User2, Signal::Child];
     let signals = Signals::open(&listened).map_err(|e| format!("cannot listen to signals: {e}"))?;
@@ -96,7 +97,9 @@ fn begin(start: Start) -> Result<beating::Heart, String> {
         // Beats may be late on a busy machine, which says nothing of this moment.
         hands.found(Finding { remark: true, ..Finding::new(about, text) });
     }
-    beating::Heart::new(start.configuration, start.keys, identity, hands, signals, lock)
+    let core = &start.configuration.core;
+    let session = Session::new(start.keys, &core.me, &core.nodes, life);
+    beating::Heart::new(start.configuration, session, identity, hands, signals, lock)
 }
 
 /// What cannot be had is one clear line each; the node beats without it, only less punctually.

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_sys::serial::SerialLink;
-use systole_wire::{Frame, Keys, Reject, TextStream, Verified};
+use systole_wire::{Heard, Reject, Session, TextStream};
 
 /// Nothing is put into the kernel's queue while the line needs longer for what is there: a beat that waits here can still make
 /// room for a newer one.
@@ -165,14 +165,18 @@ impl SerialLine {
     ///
     /// # Errors
     /// The line is gone.
-    pub fn read(&mut self, keys: &Keys, mut each: impl FnMut(Result<Verified<Frame>, Reject>)) -> io::Result<()> {
+    pub fn read(
+        &mut self,
+        session: &mut Session,
+        mut each: impl FnMut(Result<Option<Heard>, Reject>),
+    ) -> io::Result<()> {
         let mut bytes = [0_u8; 4096];
         let mut total = 0;
         while total < READ_MAX {
             let Some(count) = self.link.read(&mut bytes)? else { break };
             total += count;
             self.stream.push(bytes.get(..count).unwrap_or_default());
-            while let Some(frame) = self.stream.next(keys) {
+            while let Some(frame) = session.read_line(&mut self.stream) {
                 each(frame);
             }
             if count < bytes.len() {

@@ -1,13 +1,13 @@
 //! What must not be inherited from Heartbeat: whatever a stranger on the network or on the serial line sends, the
 //! service stays. docs/develop/testing.md says for each known fault (F1 to F21) which test guards it.
 //! Not here: rules of single frames (crates/wire), of numbering (crates/core), of the files (crates/config).
-mod calm;
+pub mod calm;
 pub mod frames;
 
 mod agents;
 mod forged;
 mod malformed;
-mod replayed;
+pub mod replayed;
 
 /// Each fault has its row in docs/develop/testing.md, and each test named there is one.
 #[test]

@@ -37,6 +37,7 @@ mod recording;
 mod reload;
 mod restart;
 mod rivals;
+mod sealed;
 mod services;
 mod shared;
 mod signs;

@@ -36,6 +36,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     }
     if let Some(protection) = &configuration.protection {
         text.push_str(&format!("  keys    {}\n", protection.describe()));
+        text.extend(protection.lacks().map(|lacks| format!("          {lacks}\n")));
     }
     for group in &configuration.groups {
         let name = group.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();

@@ -5,7 +5,7 @@ use crate::state::{Directory, Store, Writer};
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use systole_config::{Fixed, FixedFile};
 
 /// Permissions first, then texts; says what was done.
@@ -20,26 +20,37 @@ pub fn all(fixed: &Fixed) -> Result<Vec<String>, String> {
         done.push(format!("{}: mode {mode:04o}", path.display()));
     }
     for file in &fixed.files {
-        let backup = replace(file).map_err(|error| format!("cannot write {}: {error}", file.path.display()))?;
+        let backup = mend(file).map_err(|error| format!("cannot write {}: {error}", file.path.display()))?;
         done.push(format!("{}: written; the old one is {}", file.path.display(), backup.display()));
     }
     Ok(done)
 }
 
-/// Keeps a copy of the old file, and gives its path. Both files have the mode and owner of the old one.
-fn replace(file: &FixedFile) -> io::Result<PathBuf> {
-    // Of a link, what it points to is replaced.
-    let target = fs::canonicalize(&file.path)?;
+/// Keeps a copy of the old file, and gives its path.
+fn mend(file: &FixedFile) -> io::Result<PathBuf> {
+    let (store, target, name) = store_of(&file.path)?;
+    let backup = format!("{name}.before-fix");
+    store.replace(&backup, &fs::read(&target)?)?;
+    store.replace(&name, &file.text)?;
+    Ok(target.with_file_name(backup))
+}
+
+/// Gives a file of the configuration another text, and keeps no copy.
+///
+/// # Errors
+/// The old one is still there.
+pub fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+    let (store, _, name) = store_of(path)?;
+    store.replace(&name, text)
+}
+
+/// Writes beside that file, with its mode and owner. Of a link, what it points to counts; its path and name come back too.
+fn store_of(path: &Path) -> io::Result<(Store<Directory>, PathBuf, String)> {
+    let target = fs::canonicalize(path)?;
     let facts = fs::metadata(&target)?;
     let (Some(directory), Some(name)) = (target.parent(), target.file_name().and_then(|name| name.to_str())) else {
         return Err(io::Error::other("its name is not UTF-8"));
     };
-    let store = Store::new(
-        Directory::new(directory).owned_by(facts.uid(), facts.gid(), facts.mode() & 0o7777),
-        Writer::Command,
-    );
-    let backup = format!("{name}.before-fix");
-    store.replace(&backup, &fs::read(&target)?)?;
-    store.replace(name, &file.text)?;
-    Ok(directory.join(backup))
+    let directory = Directory::new(directory).owned_by(facts.uid(), facts.gid(), facts.mode() & 0o7777);
+    Ok((Store::new(directory, Writer::Command), target.clone(), name.to_owned()))
 }

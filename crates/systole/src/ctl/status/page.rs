@@ -2,6 +2,7 @@
 //! Not here: what counts as amiss (verdict).
 
 use super::groups::groups;
+use super::keys;
 use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, paint, plain, table};
 use crate::ctl::terminal;
 use crate::exit;
@@ -26,6 +27,10 @@ pub fn page(
     head(&mut out, status, age_ms, troubles, colour);
     if let Some(protection) = protection {
         guard(&mut out, protection, colour);
+    }
+    if keys::next(status).is_some() {
+        let text = format!("the key is being changed ({}): systole keys rotate", keys::nodes(status).join("; "));
+        let _ = writeln!(out, "  {} {text}", paint("!", YELLOW, colour));
     }
     groups(&mut out, status, wall_ms().saturating_sub(age_ms), colour);
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);

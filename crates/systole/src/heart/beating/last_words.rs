@@ -52,7 +52,7 @@ impl Heart {
             return;
         }
         self.last_words.until = Sequence(self.core.newest_beat().0.saturating_add(Cluster::LAST_WORDS_HOLD));
-        self.hands.say(&ToHands::LastWords { messages: self.core.last_words() });
+        self.hands.say(&ToHands::LastWords { messages: self.core.last_words(), life: self.session.life() });
         let end_ns = wait::monotonic_ns();
         self.last_words.rests_until_ns = end_ns + REST * (end_ns - begun_ns);
     }

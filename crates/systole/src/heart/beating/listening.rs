@@ -5,6 +5,7 @@ use super::{Heart, OWN_ASK};
 use crate::bridge::{Level, ToHeart};
 use crate::heart::hands::Heard;
 use crate::heart::links;
+use crate::media::Arrival;
 use crate::media::senders::Refused;
 use systole_core::{Ask, Input, Place, Reply};
 use systole_sys::netlink::KernelEvent;
@@ -13,24 +14,31 @@ use systole_sys::signals::Signal;
 use systole_sys::wait;
 
 impl Heart {
-    pub(super) fn hear_medium(&mut self, index: usize) {
-        let mut heard = Vec::new();
-        let change = self.media.receive(index, &self.keys, |link, message| heard.push((link.clone(), message)));
-        for (link, message) in heard {
-            match message {
-                Ok((message, _)) if self.relayed(&message) => {}
-                Ok((message, remarks)) => self.hear_message(link, message, remarks),
+    /// `waited`: these media were not watched, so their frames count from the moments at which they came.
+    pub(super) fn hear_media(&mut self, media: impl IntoIterator<Item = usize>, waited: bool) {
+        let mut arrivals = Vec::new();
+        let receive = |index| self.media.receive(index, &mut self.session, &mut arrivals);
+        let changes = media.into_iter().filter_map(receive).collect();
+        if waited {
+            arrivals.sort_by_key(|arrival| arrival.at_ns);
+        }
+        for Arrival { link, at_ns, read } in arrivals {
+            self.doze.heard(read.as_ref().ok().map(|heard| heard.as_ref().is_some_and(|heard| heard.steady)), at_ns);
+            match read {
+                Ok(None) => {}
+                Ok(Some(heard)) if self.relayed(&heard.message) => {}
+                Ok(Some(heard)) => self.hear_message(if waited { at_ns } else { u64::MAX }, link, heard),
                 Err((reject, refused)) => {
                     if let Some(Refused { node, why, placed }) = refused {
                         self.feed(Input::Refused { link: link.clone(), node, why, placed });
                     }
-                    if let Some(text) = self.rejects.note(&link, &reject, wait::monotonic_ns()) {
+                    if let Some(text) = self.rejects.note(&link, &reject, at_ns) {
                         self.hands.log(Level::Warn, text);
                     }
                 }
             }
         }
-        self.media_changed(change.into_iter().collect());
+        self.media_changed(changes);
     }
 
     pub(super) fn hear_pings(&mut self) {

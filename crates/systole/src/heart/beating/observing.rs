@@ -3,16 +3,16 @@
 
 use super::Heart;
 use crate::bridge::ToHands;
-use systole_core::observer::Remarks;
-use systole_core::{Answer, AskId, Input, LinkName, Message};
+use systole_core::{Answer, AskId, Input, LinkName};
+use systole_wire::Heard;
 
 /// Periods go to hands at most this often: a thousand groups may change one after the other.
 const PAUSE_NS: u64 = 500_000_000;
 
 impl Heart {
-    pub(super) fn hear_message(&mut self, link: LinkName, message: Message, remarks: Option<Remarks>) {
+    pub(super) fn hear_message(&mut self, at_ns: u64, link: LinkName, Heard { message, remarks, .. }: Heard) {
         let remarked = remarks.map(|remarks| (message.clone(), remarks));
-        self.feed(Input::Heard { link, message });
+        self.feed_at(at_ns, Input::Heard { link, message });
         if let Some((beat, remarks)) = remarked {
             self.observer.hear(&self.core, &beat, remarks);
         }

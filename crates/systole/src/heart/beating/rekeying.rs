@@ -29,7 +29,8 @@ impl Heart {
     fn keys_read(&mut self, read: Result<OfNode, String>) {
         let read = read.map(|OfNode { keys, protection, unkept }| {
             unkept.into_iter().for_each(|why| self.hands.log(Level::Warn, why));
-            self.keys = keys;
+            self.observer.use_keys(keys.in_use());
+            self.session.use_keys(keys);
             protection
         });
         let (level, text) = match &read {

@@ -2,11 +2,12 @@
 //! Not here: what they mean (hands, comparing.rs; decisions/0020). The core never sees them.
 
 use super::Heart;
-use crate::bridge::{Level, ToHands};
+use crate::bridge::ToHands;
+use crate::media::serial_line::Weight;
 use std::collections::BTreeMap;
 use systole_core::{Body, Message, NodeName};
 use systole_sys::wait;
-use systole_wire::{Stamp, message};
+use systole_wire::Stamp;
 
 /// Of each node no more than one question and one answer in this time. What comes over a second medium is the same again.
 const PAUSE_NS: u64 = 10_000_000;
@@ -69,13 +70,8 @@ impl Heart {
             body,
         };
         let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: self.ttl() };
-        match message::encode(&message, &stamp) {
-            Ok(frame) => {
-                let changes = self.media.send_datagrams(&frame, &self.keys);
-                self.changes.extend(changes);
-            }
-            Err(e) => self.hands.log(Level::Error, e.to_string()),
-        }
+        let written = self.session.write(&message, &stamp, None, false);
+        self.send(written, Weight::Word);
     }
 }
 

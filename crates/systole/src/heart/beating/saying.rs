@@ -5,7 +5,7 @@ use crate::bridge::Level;
 use crate::media::serial_line::Weight;
 use systole_core::{Body, Message};
 use systole_sys::wait;
-use systole_wire::{Stamp, message};
+use systole_wire::{EncodeError, Stamp, Written};
 
 impl Heart {
     pub(super) fn say(&mut self, message: &Message) {
@@ -20,26 +20,29 @@ impl Heart {
         let is_beat = newest && matches!(message.body, Body::Status { .. });
         let load = self.load.line(wait::monotonic_ns());
         let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load, ttl: self.ttl() };
-        if is_beat && let Err(why) = self.pings.send(&self.keys, stamp.sent_at_s, wait::monotonic_ns()) {
+        if is_beat && let Err(why) = self.pings.send(self.session.keys(), stamp.sent_at_s, wait::monotonic_ns()) {
             self.hands.log(Level::Warn, why);
         }
         if is_beat {
             self.keeping.said(wait::monotonic_ns());
         }
-        match message::encode(message, &stamp) {
-            Ok(mut frame) => {
-                if is_beat && let Some(remarks) = self.observer.remarks(&self.core) {
-                    systole_wire::remarks::add(&mut frame, &remarks);
-                }
-                let weight = match message.body {
-                    _ if is_beat => Weight::Beat,
-                    // A Heartbeat asks for every number that it misses.
-                    Body::ReqNodes if self.core.all_speak_claims() => Weight::Question,
-                    _ => Weight::Word,
-                };
-                let changes = self.media.send(&frame, weight, &self.keys, wait::monotonic_ns());
+        let remarks = if is_beat { self.observer.remarks(&self.core) } else { None };
+        let weight = match message.body {
+            _ if is_beat => Weight::Beat,
+            // A Heartbeat asks for every number that it misses.
+            Body::ReqNodes if self.core.all_speak_claims() => Weight::Question,
+            _ => Weight::Word,
+        };
+        let written = self.session.write(message, &stamp, remarks.as_ref(), self.media.has_line());
+        self.send(written, weight);
+    }
+
+    pub(super) fn send(&mut self, written: Result<Written, EncodeError>, weight: Weight) {
+        match written {
+            Ok(written) => {
+                self.doze.said(written.steady);
                 // Not fed here: we are inside the outputs of another input.
-                self.changes.extend(changes);
+                self.changes.extend(self.media.send(written, weight, wait::monotonic_ns()));
             }
             Err(e) => self.hands.log(Level::Error, e.to_string()),
         }

@@ -37,7 +37,7 @@ fn is_goodbye(bytes: &[u8]) -> bool {
 }
 
 /// Says these frames again and again, one every `pause`, while `work` runs.
-fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
+pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
     struct End<'a>(&'a AtomicBool);
     impl Drop for End<'_> {
         fn drop(&mut self) {

@@ -33,6 +33,7 @@ fn with_pings(status: &Status) -> Status {
     all.nodes.extend(status.pings.iter().map(|ping| NodeStatus {
         silence: None,
         version: None,
+        keys: None,
         name: ping.name.clone(),
         me: false,
         state: if ping.alive { NodeState::Ping } else { NodeState::Dead },

@@ -1,0 +1,94 @@
+//! When frames need not wake heart, but wait for its timer. A wake-up costs more than all that is done with a frame.
+//! Not here: the waiting itself (waiting.rs).
+
+use std::time::Duration;
+
+/// News waits for up to one keepalive during a doze, so only fast beats allow one.
+const KEEPALIVE_MAX: Duration = Duration::from_millis(20);
+/// This many steady frames in a row show that nobody is late and nothing is under way.
+const STEADY: u32 = 40;
+/// In a flood, about this many refused frames are read at once. A socket holds several times as many, so no beat is pushed out.
+const BATCH: u32 = 50;
+const NAP_MAX_NS: u64 = 5_000_000;
+/// Fewer than a batch in this time are no flood.
+const FLOOD_NS: u64 = 100_000_000;
+
+#[derive(Debug)]
+pub struct Doze {
+    fast: bool,
+    /// Steady frames heard since the last one, heard or said, that was not.
+    steady: u32,
+    /// Refused frames of the present batch, when it began, and how long the one before took.
+    refused: u32,
+    batch_ns: u64,
+    took_ns: u64,
+}
+
+impl Doze {
+    pub fn new(keepalive: Duration) -> Doze {
+        Doze { fast: keepalive <= KEEPALIVE_MAX, steady: 0, refused: 0, batch_ns: 0, took_ns: u64::MAX }
+    }
+
+    pub fn said(&mut self, steady: bool) {
+        if !steady {
+            self.steady = 0;
+        }
+    }
+
+    /// `steady` is nothing for a frame that was refused.
+    pub fn heard(&mut self, steady: Option<bool>, at_ns: u64) {
+        self.steady = if steady == Some(true) { self.steady.saturating_add(1) } else { 0 };
+        self.refused += u32::from(steady.is_none());
+        if self.refused == BATCH {
+            (self.refused, self.batch_ns, self.took_ns) = (0, at_ns, at_ns.saturating_sub(self.batch_ns));
+        }
+    }
+
+    /// Until when frames may wait, unless something else wakes heart before. Nothing while each frame must wake it.
+    pub fn until_ns(&self, now_ns: u64) -> Option<u64> {
+        if self.took_ns.max(now_ns.saturating_sub(self.batch_ns)) < FLOOD_NS {
+            return Some(now_ns + self.took_ns.min(NAP_MAX_NS));
+        }
+        (self.fast && self.steady >= STEADY).then_some(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: u64 = 1_000_000_000;
+
+    fn after_steady_frames(keepalive_ms: u64) -> Doze {
+        let mut doze = Doze::new(Duration::from_millis(keepalive_ms));
+        for _ in 0..STEADY {
+            assert_eq!(doze.until_ns(SECOND), None);
+            doze.heard(Some(true), SECOND);
+            doze.said(true);
+        }
+        doze
+    }
+
+    #[test]
+    fn only_fast_and_steady_beats_allow_a_doze_and_any_news_ends_it() {
+        assert_eq!(after_steady_frames(200).until_ns(SECOND), None);
+        let news: [fn(&mut Doze); 3] =
+            [|doze| doze.said(false), |doze| doze.heard(Some(false), SECOND), |doze| doze.heard(None, SECOND)];
+        for news in news {
+            let mut doze = after_steady_frames(10);
+            assert_eq!(doze.until_ns(SECOND), Some(u64::MAX));
+            news(&mut doze);
+            assert_eq!(doze.until_ns(SECOND), None);
+        }
+    }
+
+    #[test]
+    fn a_flood_is_read_in_batches_that_a_socket_holds() {
+        for (a_second, nap_ns) in [(100, None), (1000, Some(NAP_MAX_NS)), (100_000, Some(500_000))] {
+            let mut doze = Doze::new(Duration::from_secs(2));
+            (1..=a_second).for_each(|frame| doze.heard(None, SECOND + frame * SECOND / a_second));
+            assert_eq!(doze.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
+            assert_eq!(doze.until_ns(2 * SECOND + FLOOD_NS), None, "the flood is over");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! All that heart waits for, in one `ppoll`.
+//! Not here: what it does after waking (beating.rs).
+
+use super::Heart;
+use crate::heart::watchdog::Watchdog;
+use rustix::event::{PollFd, PollFlags};
+use systole_sys::wait;
+
+/// What has to be looked at after a wait.
+#[derive(Clone, Copy)]
+pub(super) enum Source {
+    /// All media, because none was watched.
+    Unwatched,
+    Timer,
+    Signals,
+    Kernel,
+    Background,
+    Hands,
+    Medium(usize),
+    Pings,
+}
+
+impl Heart {
+    pub(super) fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<Source>> {
+        let doze = self.doze.until_ns(now_ns);
+        let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
+        let wakes = wakes.into_iter().chain([self.device.as_ref().map(Watchdog::due_ns), doze]);
+        let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
+        // What is heard between two beats mostly leaves the moment as it is.
+        if at_ns != self.armed_ns {
+            self.timer.arm(at_ns)?;
+            self.armed_ns = at_ns;
+        }
+        let mut sources = vec![Source::Timer, Source::Signals, Source::Kernel, Source::Background];
+        let mut fds = vec![
+            PollFd::new(&self.timer, PollFlags::IN),
+            PollFd::new(&self.signals, PollFlags::IN),
+            PollFd::new(&self.watch, PollFlags::IN),
+            PollFd::new(&self.bell, PollFlags::IN),
+        ];
+        if let Some(fd) = self.hands.fd() {
+            let write = if self.hands.wants_to_write() { PollFlags::OUT } else { PollFlags::empty() };
+            sources.push(Source::Hands);
+            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
+        }
+        for (index, fd) in self.media.readable().filter(|_| doze.is_none()) {
+            sources.push(Source::Medium(index));
+            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
+        }
+        if let Some(fd) = self.pings.fd() {
+            sources.push(Source::Pings);
+            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
+        }
+        wait::poll(&mut fds, None)?;
+        let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
+        // The frames that waited come first: any other input would have the core judge a silence without them.
+        Ok(doze.map(|_| Source::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
+    }
+}

@@ -1,0 +1,76 @@
+//! A pair with a sealed key: it does all that one with an open key does, and its beats are short.
+//! Not here: attacks (sealed/attacks.rs), changes of the key (sealed/rotation.rs), single frames (crates/wire).
+
+mod attacks;
+mod rotation;
+
+use crate::hostile::frames::address;
+use crate::pair::{HARESOURCES, Pair, kill, pair, pair_with};
+use std::time::Instant;
+use systole_lab::Stranger;
+
+const SECRET: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
+/// Whole beats are several times as long.
+const SHORT: usize = 50;
+
+fn sealed(mut pair: Pair, more: &str) -> (Pair, Stranger) {
+    pair.write("authkeys", &format!("auth 1\n1 sealed {SECRET}\n{more}"), 0o600);
+    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    pair.up();
+    (pair, stranger)
+}
+
+/// What the stranger has heard of that node since then.
+fn frames(stranger: &Stranger, node: &str, from: Instant) -> Vec<Vec<u8>> {
+    stranger.heard(from).into_iter().filter(|heard| heard.from.ip() == address(node)).map(|heard| heard.bytes).collect()
+}
+
+/// Waits until the last frames of both nodes were this many short beats in a row.
+fn steady(pair: &Pair, stranger: &Stranger, count: usize) {
+    let from = Instant::now();
+    let short = |node| frames(stranger, node, from).iter().rev().take_while(|bytes| bytes.len() < SHORT).count();
+    pair.wait("short beats", |_| Ok(short("alpha") >= count && short("beta") >= count));
+}
+
+#[test]
+fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
+    let (mut pair, stranger) = sealed(pair("off", HARESOURCES), "");
+    let from = Instant::now();
+    steady(&pair, &stranger, 3);
+    assert!(pair.beta.link_up("alpha", "eth0") && pair.beta.link_up("alpha", "/dev/ttyS0"), "{}", pair.logs());
+    let status = pair.beta.systole(&["status"]);
+    assert!(status.out.contains("frames are sealed with key 1"), "{status:?}");
+    for words in ["diff", "standby"] {
+        assert_eq!(pair.alpha.systole(&[words]).code(), Some(0), "{words}\n{}", pair.logs());
+    }
+    pair.settled("beta");
+
+    let known = pair.alpha.said().len();
+    kill(pair.beta.daemon().pid());
+    pair.settled("alpha");
+    assert!(pair.alpha.said()[known..].contains("shutdown notice"), "{}", pair.logs());
+
+    pair.beta.start();
+    pair.both_active();
+    steady(&pair, &stranger, 3);
+    let cut = pair.alpha.power_cut();
+    pair.page("beta", cut);
+    pair.never_two(from);
+    assert!(!pair.logs().contains("frame(s) refused (wrong-digest)"), "{}", pair.logs());
+}
+
+#[test]
+fn nodes_that_doze_between_fast_beats_hear_orders_and_deaths() {
+    let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
+    let (mut pair, stranger) = sealed(pair_with(files), "");
+    let from = Instant::now();
+    // More than a node needs to begin dozing.
+    steady(&pair, &stranger, 45);
+    assert_eq!(pair.beta.systole(&["takeover"]).code(), Some(0), "{}", pair.logs());
+    pair.settled("beta");
+    steady(&pair, &stranger, 45);
+    assert!(!pair.logs().contains("is dead"), "{}", pair.logs());
+    let cut = pair.beta.power_cut();
+    pair.page("alpha", cut);
+    pair.never_two(from);
+}

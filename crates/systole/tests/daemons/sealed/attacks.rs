@@ -1,0 +1,140 @@
+//! The table of docs/security.md, tried on a sealed pair.
+//! Not here: the same in the open forms (hostile).
+
+use super::{SECRET, SHORT, frames, sealed, steady};
+use crate::hostile::calm::Calm;
+use crate::hostile::frames::{crc, next, read, sha1, signed};
+use crate::hostile::replayed::while_said_again;
+use crate::pair::{HARESOURCES, pair, write};
+use std::time::{Duration, Instant};
+use systole_core::{Body, Message};
+use systole_lab::Stranger;
+use systole_wire::{Keys, Method, Session, Stamp};
+
+fn key(secret: &str) -> Keys {
+    Keys::new(1, [(1, Method::Sealed, secret.into())]).unwrap()
+}
+
+/// The newest whole beat of a node, as the holder of the key reads it.
+fn whole(stranger: &Stranger, node: &str, from: Instant) -> Message {
+    let mut all = frames(stranger, node, from).into_iter().rev().filter_map(|bytes| read(&bytes, &key(SECRET)));
+    all.find(|message| matches!(message.body, Body::Status { .. })).unwrap()
+}
+
+fn forged(message: &Message, secret: &str) -> Vec<u8> {
+    let stamp = Stamp { sent_at_s: 1, load: String::new(), ttl: 3 };
+    Session::new(key(secret), &message.from, &[], 0xbad).write(message, &stamp, None, false).unwrap().datagram
+}
+
+#[test]
+fn a_listener_reads_nothing_and_decode_with_the_key_does() {
+    let (pair, from) = (pair("off", HARESOURCES), Instant::now());
+    pair.cable.tap();
+    let (pair, stranger) = sealed(pair, "");
+    assert_eq!(pair.alpha.systole(&["diff"]).code(), Some(0), "{}", pair.logs());
+    let (datagrams, [line, _]) = (frames(&stranger, "alpha", from), pair.cable.tapped());
+    assert!(line.len() > 300 && datagrams.iter().any(|bytes| bytes.len() > SHORT));
+    for bytes in datagrams.iter().chain([&line]) {
+        let text = String::from_utf8_lossy(bytes);
+        assert!(!["src=", "t=status", "192.168.", "IPaddr2"].iter().any(|word| text.contains(word)), "{text}");
+    }
+    std::fs::write(pair.alpha.node.disk("/var/datagram"), &datagrams[0]).unwrap();
+    std::fs::write(pair.alpha.node.disk("/var/line"), &line).unwrap();
+    for file in ["/var/datagram", "/var/line"] {
+        assert!(pair.alpha.systole(&["decode", file]).out.contains("\"no-key\""), "{file}");
+        let decoded = pair.alpha.systole(&["decode", "--authkeys", "/etc/ha.d/authkeys", file]).out;
+        assert!(decoded.contains(r#"["t","status"]"#), "{file}: {decoded}");
+    }
+}
+
+#[test]
+fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
+    let from = Instant::now();
+    let (pair, stranger) = sealed(pair("off", HARESOURCES), "2 sha1 a-secret-of-the-test\n3 crc\n");
+    let calm = Calm::from_now(&pair);
+    let mut bad = Vec::new();
+    for node in ["alpha", "beta"] {
+        let goodbye = next(&whole(&stranger, node, from), 100, Body::ShutDone);
+        bad.extend([sha1(1), sha1(2), crc(3)].map(|keys| signed(&goodbye, &[], &keys)));
+        bad.push(forged(&goodbye, "a guess"));
+        let genuine = frames(&stranger, node, from).pop().unwrap();
+        for place in 0..genuine.len().min(SHORT) {
+            bad.push(genuine.iter().enumerate().map(|(at, byte)| byte ^ (u8::from(at == place) << 2)).collect());
+        }
+    }
+    // For longer than deadtime: a link that was drowned would be declared dead.
+    let flood = Instant::now();
+    pair.wait("15 beats during the flood", |_| {
+        bad.iter().try_for_each(|bytes| stranger.shout(bytes))?;
+        Ok(frames(&stranger, "beta", flood).len() >= 15)
+    });
+    calm.holds(&pair, "alpha", "frames without the key");
+    for reason in ["wrong-digest", "open-key", "weak-key", "unknown-key"] {
+        let (_, lines) = calm.refused(&pair, reason);
+        assert!(
+            (2..=2 * (1 + calm.from.elapsed().as_secs() as usize / 10)).contains(&lines),
+            "{reason}\n{}",
+            pair.logs()
+        );
+    }
+    assert!(pair.alpha.systole(&["check"]).out.contains("open-key-refused"));
+
+    // The holder of the key is believed, and one frame of his moves nothing all the same.
+    let genuine = whole(&stranger, "alpha", from);
+    stranger.shout(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
+    steady(&pair, &stranger, 12);
+    calm.holds(&pair, "alpha", "a frame from far ahead");
+}
+
+#[test]
+fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
+    let from = Instant::now();
+    // With failback, so that a home which is only a recording would be given its group.
+    let (mut pair, stranger) = sealed(pair("on", HARESOURCES), "");
+    pair.alpha.stop();
+    pair.page("beta", Instant::now());
+    pair.alpha.start();
+    pair.both_active();
+    pair.settled("alpha");
+    let recording = frames(&stranger, "alpha", from);
+    let goodbye = |bytes: &Vec<u8>| read(bytes, &key(SECRET)).is_some_and(|message| message.body == Body::ShutDone);
+    assert!(recording.iter().any(goodbye));
+    let (calm, pause) = (Calm::from_now(&pair), Duration::from_millis(10));
+    while_said_again(&stranger, &recording, pause, || {
+        pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
+        calm.holds(&pair, "alpha", "a recording");
+        // The standby boots, and has forgotten how far it heard the owner.
+        pair.beta.power_cut();
+        std::fs::remove_file(pair.beta.node.disk("/var/lib/heartbeat/peers")).ok();
+        pair.beta.node.power_on().unwrap();
+        pair.beta.start();
+        pair.both_active();
+        pair.settled("alpha");
+        pair.undisturbed("alpha", calm.from);
+        // Nor does the recording keep its dead sender alive, or get its group back.
+        let cut = pair.alpha.power_cut();
+        pair.page("beta", cut);
+        let taken = Instant::now();
+        pair.wait("15 beats more", |_| Ok(frames(&stranger, "beta", taken).len() >= 15));
+        pair.undisturbed("beta", taken);
+    });
+}
+
+#[test]
+fn a_node_with_another_key_is_named_and_keeps_what_answers_for_its_address() {
+    let (pair, _stranger) = sealed(pair("off", HARESOURCES), "");
+    let from = Instant::now();
+    let use_key = |secret: &str| {
+        write(&pair.beta.node, "authkeys", &format!("auth 1\n1 sealed {secret}\n"), 0o600);
+        assert_eq!(pair.beta.systole(&["reload"]).code(), Some(0), "{}", pair.logs());
+    };
+    use_key(&SECRET.replace('5', "6"));
+    pair.wait("the cause, and the wire's answer", |pair| {
+        Ok(pair.beta.why().contains("another key") && pair.beta.why().contains("answers for"))
+    });
+    // The same key, as a program that writes capitals would show it.
+    use_key(&SECRET.to_uppercase());
+    pair.both_active();
+    pair.settled("alpha");
+    pair.undisturbed("alpha", from);
+}
