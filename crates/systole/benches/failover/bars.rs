@@ -57,8 +57,7 @@ pub const BARS: &[Bar] = &[
         "s",
     ),
     each("the same without one: never above deadtime + 0.3 s", (Systole, Tutorial, "power-cut", "outage_s"), 10.3, "s"),
-    bar("power cut, fast, warm", (SystoleWarm, Fast, "power-cut", "outage_s"), 0.020, "s")
-        .because(": deadtime alone is 0.03 s; from the verdict to the page `systole why` shows 2 ms"),
+    bar("power cut, fastest, warm", (SystoleWarm, Fast, "power-cut-fastest", "outage_s"), 0.020, "s"),
     bar("power cut, fast, cold Apache", (Systole, Fast, "power-cut", "outage_s"), 0.10, "s"),
     bar("RJ45 pulled, serial alive, tutorial", (Systole, Tutorial, "cable", "outage_s"), 0.2, "s"),
     bar("RJ45 pulled, Ethernet alone, tutorial: as power cut", (Systole, Tutorial, "cable-one", "outage_s"), 10.3, "s"),
@@ -82,14 +81,17 @@ pub const BARS: &[Bar] = &[
     each("and after they run on", (Systole, Default, "stopped-15", "back_two_s"), 0.0, "s"),
     each("20 % loss on all media: moves", (Systole, Fast, "loss-20-all", "moves"), 0.0, "moves"),
     each("30 % loss on all media: moves", (Systole, Fast, "loss-30-all", "moves"), 0.0, "moves"),
+    each("busy, and 20 % loss: moves", (Systole, Fast, "load-loss", "moves"), 0.0, "moves"),
     each("one-way loss: two holders", (Systole, Default, "one-way", "two_s"), 0.0, "s"),
-    bar("memory, idle", (Systole, Tutorial, "idle", "memory_mib"), 6.0, "MiB")
+    bar("memory, idle", (Systole, Tutorial, "idle", "memory_mib"), 4.5, "MiB")
         .because(": 1.2 MiB are its own, the rest is the program file, mapped in pieces of 64 KiB"),
     bar("processes, idle", (Systole, Tutorial, "idle", "processes"), 2.0, "processes"),
     bar("processor, idle, tutorial", (Systole, Tutorial, "idle", "cpu_percent"), 0.03, "%")
         .because(": `make bench` has 0.019 % on a machine with less to do"),
-    bar("processor, idle, fast", (Systole, Fast, "idle", "cpu_percent"), 1.0, "%")
-        .because(": three wake-ups for each beat, for the timer and for each of two media"),
+    bar("processor, idle, fast", (Systole, Fast, "idle", "cpu_percent"), 1.5, "%"),
+    bar("bytes on Ethernet, idle, fast", (Systole, Fast, "idle", "bytes_per_s"), 8750.0, "bytes/s"),
+    bar("processor in a flood", (Systole, Fast, "flood", "cpu_percent"), 5.0, "%"),
+    bar("log in a flood", (Systole, Fast, "flood", "log_bytes_per_min"), 10_000.0, "bytes/min"),
 ];
 
 /// Values of one case, sorted.

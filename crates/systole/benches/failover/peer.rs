@@ -54,6 +54,11 @@ pub trait Product: Debug {
 
     /// What it said last, for an error.
     fn words(&self, node: &Node) -> String;
+
+    /// The bytes of its log, where that is measured.
+    fn logged(&self) -> u64 {
+        0
+    }
 }
 
 /// The product of `setup`.

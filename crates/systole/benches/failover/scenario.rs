@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use systole_lab::Side;
 
 mod faults;
+mod flood;
 mod healing;
 mod idle;
 mod loss;
@@ -67,6 +68,9 @@ struct Needs {
     /// Only ours learns from quiet days, and at `fast` nothing is left to learn.
     quiet_week: bool,
     more_addresses: usize,
+    fastest: bool,
+    /// Says nothing about another product.
+    ours: bool,
     /// Tells of our daemon, which is the same daemon where Apache is warm.
     daemon_alone: bool,
     /// The slowest timings at which it is run: at slower ones its figure would be the same.
@@ -80,6 +84,8 @@ const PLAIN: Needs = Needs {
     ping: false,
     quiet_week: false,
     more_addresses: 0,
+    fastest: false,
+    ours: false,
     daemon_alone: false,
     from: Profile::Tutorial,
 };
@@ -96,6 +102,9 @@ const SERVICE: Needs = Needs { daemon_alone: true, ..NO_BEATS };
 const HOME: Needs = Needs { failback: true, from: Profile::Fast, ..PLAIN };
 /// A pair that holds together at these timings does so at slower ones.
 const BUSY: Needs = Needs { from: Profile::Default, ..DAEMON };
+
+const FAST: Needs = Needs { from: Profile::Fast, ..DAEMON };
+const FASTEST: Needs = Needs { fastest: true, ours: true, from: Profile::Fast, ..PLAIN };
 
 const fn crowd(more_addresses: usize) -> Needs {
     Needs { more_addresses, from: Profile::Fast, ..PLAIN }
@@ -121,6 +130,7 @@ const fn lossy(word: &'static str, title: &'static str, act: Act, needs: Needs) 
 /// All of them, in the order of the tables.
 pub const ALL: &[Scenario] = &[
     timed(("power-cut", "power cut of the owner", "outage_s"), faults::power_cut, PLAIN, 5),
+    timed(("power-cut-fastest", "power cut, profile fastest", "outage_s"), faults::power_cut, FASTEST, 5),
     timed(("power-cut-one", "power cut, Ethernet alone", "outage_s"), faults::power_cut, ETHERNET, 5),
     watched(("power-cut-week", "power cut after a quiet week", "outage_s"), faults::after_a_minute, WEEK, 75),
     watched(("cable", "RJ45 of the owner pulled, and put back", "outage_s"), healing::cable, PLAIN, 40),
@@ -145,7 +155,12 @@ pub const ALL: &[Scenario] = &[
     lossy("loss-50-all", "50 % lost, serial line as bad", loss::all_50, SERIAL),
     watched(("one-way", "the owner is not heard, but hears, Ethernet alone", "two_s"), loss::one_way, ONE_MEDIUM, 65),
     timed(("idle", "nothing happens", "cpu_percent"), idle::idle, DAEMON, 32),
-    // A count of moves, but it takes every processor for itself.
+    timed(("flood", "10,000 bad frames a second", "cpu_percent"), flood::flood, Needs { ours: true, ..FAST }, 34),
+    // Counts of moves, but they take every processor for themselves.
+    Scenario {
+        company: Company::Alone,
+        ..lossy("load-loss", "busy, and 20 % lost on all links", loss::load_and_loss, FAST)
+    },
     Scenario { company: Company::Alone, ..lossy("load", "four busy processes per core", loss::load, BUSY) },
 ];
 
@@ -177,10 +192,12 @@ impl Scenario {
             || needs.quiet_week && (peer != Peer::Systole || profile == Profile::Fast)
             // Its `fast` asks for two media, and refuses one.
             || needs.no_serial && peer == Peer::Systole && profile == Profile::Fast
+            || needs.ours && !peer.is_ours()
             || profile < needs.from;
         (!senseless).then_some(Setup {
             peer,
             profile,
+            fastest: needs.fastest,
             failback: needs.failback,
             ping: needs.ping,
             quiet_week: needs.quiet_week,

@@ -39,6 +39,8 @@ pub enum Profile {
 pub struct Setup {
     pub peer: Peer,
     pub profile: Profile,
+    /// Ours beats each 5 ms; the others are at their fastest at `Fast`.
+    pub fastest: bool,
     /// Does the service go back to the first machine by itself?
     pub failback: bool,
     /// Ethernet and, where the product knows it, a serial line; or Ethernet alone.

@@ -53,6 +53,10 @@ impl Product for Systole {
     fn words(&self, _node: &Node) -> String {
         tail(self.daemon.as_ref())
     }
+
+    fn logged(&self) -> u64 {
+        self.daemon.as_ref().and_then(|daemon| daemon.log().metadata().ok()).map_or(0, |log| log.len())
+    }
 }
 
 /// What a pair has written down after a week without an incident, which makes its verdicts come earlier.
@@ -84,10 +88,8 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
         }
         (true, _) => format!("ping {CLIENT}\n"),
     };
-    let text = format!(
-        "{}{log}udpport 694\nbcast eth0\n{serial}{ping}auto_failback {failback}\nnode {names}\n",
-        times(setup.peer, setup.profile)
-    );
+    let text =
+        format!("{}{log}udpport 694\nbcast eth0\n{serial}{ping}auto_failback {failback}\nnode {names}\n", times(setup));
     node.write("/etc/ha.d/ha.cf", &text, 0o644)?;
     let mut words = format!("{} IPaddr2::{ADDRESS}/24/eth0:0", NAMES[0]);
     for (number, address) in setup.crowd().into_iter().enumerate() {
@@ -102,13 +104,15 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
         words.push_str("#@ warm=yes\n");
     }
     node.write("/etc/ha.d/haresources", &words, 0o644)?;
-    node.write("/etc/ha.d/authkeys", "auth 1\n1 sha1 a-secret-of-the-comparison\n", 0o600)
+    let method = if setup.peer.is_ours() { "sealed" } else { "sha1" };
+    node.write("/etc/ha.d/authkeys", &format!("auth 1\n1 {method} {}\n", "c0ffee9876543210".repeat(4)), 0o600)
 }
 
 /// Ours has words for them, and a minute of its own for a machine that starts alone. At `fast` Heartbeat has the least deadtime
 /// at which it held together, idle and under four busy processes.
-fn times(peer: Peer, profile: Profile) -> &'static str {
-    match (profile, peer) {
+fn times(setup: &Setup) -> &'static str {
+    match (setup.profile, setup.peer) {
+        _ if setup.fastest => "#@ profile fastest\nbaud 460800\n",
         (Profile::Tutorial, Peer::Systole | Peer::SystoleWarm) => "#@ profile tutorial\n",
         (Profile::Default, Peer::Systole | Peer::SystoleWarm) => "#@ profile default\n",
         (Profile::Fast, Peer::Systole | Peer::SystoleWarm) => "#@ profile fast\nbaud 460800\n",

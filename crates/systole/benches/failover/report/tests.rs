@@ -8,9 +8,13 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 fn results(directory: &TempDir, outages: &[f64]) -> Results {
+    results_of("power-cut", directory, outages)
+}
+
+fn results_of(scenario: &str, directory: &TempDir, outages: &[f64]) -> Results {
     let mut results = Results::open(&directory.path().join("results.jsonl")).unwrap();
     for (run, outage) in (1..).zip(outages) {
-        let case = Case { scenario: "power-cut".into(), profile: Profile::Fast, peer: Peer::SystoleWarm };
+        let case = Case { scenario: scenario.into(), profile: Profile::Fast, peer: Peer::SystoleWarm };
         let values = BTreeMap::from([("outage_s".to_owned(), *outage), ("two_s".to_owned(), 0.0)]);
         results.add(Record { case, run, at: 0, version: "v".into(), load: 0.0, values, error: None }).unwrap();
     }
@@ -18,7 +22,7 @@ fn results(directory: &TempDir, outages: &[f64]) -> Results {
 }
 
 fn verdict(text: &str) -> &str {
-    text.lines().find(|line| line.starts_with("| power cut, fast, warm ")).unwrap()
+    text.lines().find(|line| line.starts_with("| power cut, fastest, warm ")).unwrap()
 }
 
 #[test]
@@ -32,10 +36,10 @@ fn without_runs_no_figure_stands_anywhere() {
 #[test]
 fn the_median_decides_and_a_missed_bar_is_named() {
     let directory = tempfile::tempdir().unwrap();
-    let reached = tables(&results(&directory, &[0.018, 0.019, 0.5]));
+    let reached = tables(&results_of("power-cut-fastest", &directory, &[0.018, 0.019, 0.5]));
     assert!(verdict(&reached).contains("0.019 (0.018 to 0.500) s (3 runs) | reached"), "{reached}");
     let directory = tempfile::tempdir().unwrap();
-    let missed = tables(&results(&directory, &[0.030]));
+    let missed = tables(&results_of("power-cut-fastest", &directory, &[0.030]));
     assert!(verdict(&missed).contains("**MISSED** by 0.010"), "{missed}");
 }
 

@@ -8,8 +8,10 @@ use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
 use systole_lab::Side;
 
-/// Bytes of one beat on the serial line, about: the noise is set so that it hits as many beats as the switch loses.
-const BEAT: f64 = 250.0;
+/// Bytes of one short beat on the serial line: the noise is set so that it hits as many beats as the switch loses.
+const BEAT: f64 = 70.0;
+/// And of one of Heartbeat's, about.
+const OPEN_BEAT: f64 = 250.0;
 
 /// At least sixty beats of the slowest product; hundreds at the default.
 fn span(room: &Room, form: Form) -> Duration {
@@ -53,8 +55,9 @@ fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) ->
     drop_frames(room, &format!("{}{}", rule(&here, &there), rule(&there, &here)))?;
     if serial {
         let survives = 1.0 - f64::from(percent) / 100.0;
-        // One byte in `every` is damaged: exp(-BEAT / every) of the beats stay whole.
-        room.pair.cable.noise((BEAT / -survives.ln()) as u32);
+        let beat = if room.setup.peer.is_ours() { BEAT } else { OPEN_BEAT };
+        // One byte in `every` is damaged: exp(-beat / every) of the beats stay whole.
+        room.pair.cable.noise((beat / -survives.ln()) as u32);
     }
     let at = Instant::now();
     room.pair.idle(span(room, form))?;
@@ -92,6 +95,11 @@ pub fn load(room: &mut Room, _owner: Side, form: Form) -> Result<Values> {
     counted?;
     values.insert("watched_s".into(), at.elapsed().as_secs_f64());
     Ok(values)
+}
+
+pub fn load_and_loss(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+    let _busy = room.load(4)?;
+    lossy(room, owner, form, 20, room.setup.serial)
 }
 
 fn ports(room: &mut Room, owner: Side) -> Result<(String, String)> {
