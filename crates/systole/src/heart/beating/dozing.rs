@@ -46,7 +46,8 @@ impl Doze {
 
     /// Until when frames may wait, unless something else wakes heart before. Nothing while each frame must wake it.
     pub fn until_ns(&self, now_ns: u64) -> Option<u64> {
-        if self.took_ns.max(now_ns.saturating_sub(self.batch_ns)) < FLOOD_NS {
+        // The flood is over as soon as a batch is overdue. Otherwise one dense burst would have heart spin in short naps.
+        if self.took_ns < FLOOD_NS && now_ns.saturating_sub(self.batch_ns) < 2 * self.took_ns {
             return Some(now_ns + self.took_ns.min(NAP_MAX_NS));
         }
         (self.fast && self.steady >= STEADY).then_some(u64::MAX)
@@ -88,7 +89,7 @@ mod tests {
             let mut doze = Doze::new(Duration::from_secs(2));
             (1..=a_second).for_each(|frame| doze.heard(None, SECOND + frame * SECOND / a_second));
             assert_eq!(doze.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
-            assert_eq!(doze.until_ns(2 * SECOND + FLOOD_NS), None, "the flood is over");
+            assert_eq!(doze.until_ns(2 * SECOND + 100 * SECOND / a_second), None, "two batches are missing");
         }
     }
 }
