@@ -193,6 +193,25 @@ fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
 }
 
 #[test]
+fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
+    in_private_network(|| async {
+        cable();
+        let mut bench = Bench::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
+        let (groups, now_ns) = (bench.groups.clone(), systole_sys::wait::monotonic_ns);
+        let there = || ip("-o addr show dev left").contains("10.9.0.7");
+        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        // Two of its eight seconds are left, and this thread does nothing else until they are over.
+        bench.executor.keep(&groups, now_ns() - 5_400_000_000);
+        while there() {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+        }
+        bench.executor.keep(&groups, now_ns());
+        bench.note("10.9.0.7 ").await;
+        assert!(bench.notes.iter().any(|note| note.contains("too busy to renew it")) && there(), "{:?}", bench.notes);
+    });
+}
+
+#[test]
 fn a_removed_address_is_put_back_and_a_fight_is_told() {
     in_private_network(|| async {
         cable();

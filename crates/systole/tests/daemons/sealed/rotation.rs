@@ -106,7 +106,7 @@ fn keygen_writes_a_file_that_check_takes_and_overwrites_none() {
 }
 
 #[test]
-#[ignore = "ten minutes"]
+#[ignore = "minutes"]
 fn a_thousand_changes_of_the_key_lose_no_beat() {
     let _alone = Turn::alone();
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";

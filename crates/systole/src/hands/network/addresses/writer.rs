@@ -11,12 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::slice::from_ref;
+use std::time::{Duration, Instant};
 use systole_sys::netlink::{Added, Address, FOREVER};
+
+/// The kernel may remove an address this much before the end of its lifetime.
+const EARLY: Duration = Duration::from_millis(20);
+/// The event of an expiry is read within this time after the renewal that came too late.
+const READ_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct Writer {
     /// Removals by this program whose event has not come yet.
     pub removals: BTreeMap<IpAddr, u32>,
+    /// When the lifetime that the kernel has of each address ends, and when one was last renewed after its end.
+    ends: BTreeMap<IpAddr, (Instant, Option<Instant>)>,
     /// Addresses whose lifetime was refused, and the list of them that was reported last.
     fixed: BTreeMap<IpAddr, Fixed>,
     reported: Vec<Fixed>,
@@ -27,7 +35,8 @@ pub struct Writer {
 
 impl Writer {
     pub fn new(reporter: Reporter) -> Writer {
-        Writer { removals: BTreeMap::new(), fixed: BTreeMap::new(), reported: Vec::new(), longest_s: FOREVER, reporter }
+        let (removals, ends, fixed) = Default::default();
+        Writer { removals, ends, fixed, reported: Vec::new(), longest_s: FOREVER, reporter }
     }
 
     pub fn add(&mut self, places: &[Address], lifetime_s: Option<u32>) -> Result<(), String> {
@@ -36,7 +45,7 @@ impl Writer {
         let (mut added, mut present) = (Ok(()), Vec::new());
         for (place, result) in places.iter().zip(results) {
             match result {
-                Ok(Added::New) => {}
+                Ok(Added::New) => self.written(place.ip, lifetime_s.unwrap_or(FOREVER)),
                 Ok(Added::Already) => present.push(place.clone()),
                 Err(error) if lifetime_s.is_some() && self.fix(place, &error) => {}
                 Err(error) => added = added.and(Err(format!("cannot add {}/{}: {error}", place.ip, place.prefix))),
@@ -51,7 +60,10 @@ impl Writer {
         let mut renewed = Ok(());
         for (place, result) in places.iter().zip(refresh(places, seconds.min(self.longest_s))?) {
             match result {
-                Ok(()) => drop(self.fixed.remove(&place.ip)),
+                Ok(()) => {
+                    self.fixed.remove(&place.ip);
+                    self.written(place.ip, seconds);
+                }
                 Err(error) if self.fixed.contains_key(&place.ip) || self.fix(place, &error) => {}
                 Err(error) => renewed = renewed.and(Err(cannot_keep(place, &error))),
             }
@@ -74,8 +86,28 @@ impl Writer {
         self.removals.get_mut(&ip).filter(|left| **left > 0).map(|left| *left -= 1).is_some()
     }
 
+    fn written(&mut self, ip: IpAddr, seconds: u32) {
+        let now = Instant::now();
+        let late = self.ends.remove(&ip).and_then(|(end, late)| (now + EARLY >= end).then_some(now).or(late));
+        self.ends.extend((seconds != FOREVER).then(|| (ip, (now + Duration::from_secs(seconds.into()), late))));
+    }
+
+    /// The kernel says that an address is gone. Was its lifetime over, because this program came too late?
+    pub fn has_expired(&mut self, ip: IpAddr) -> bool {
+        let over = |(end, late): &(Instant, Option<Instant>)| {
+            Instant::now() + EARLY >= *end || late.is_some_and(|at| at.elapsed() < READ_WITHIN)
+        };
+        let expired = self.ends.get(&ip).is_some_and(over);
+        if !expired {
+            // Another program has ended that lifetime, so its end means nothing any more.
+            self.ends.remove(&ip);
+        }
+        expired
+    }
+
     /// They are not held any more.
     pub fn forget(&mut self, ips: &BTreeSet<IpAddr>) {
+        self.ends.retain(|ip, _| !ips.contains(ip));
         self.fixed.retain(|ip, _| !ips.contains(ip));
         self.report();
     }

@@ -30,14 +30,20 @@ pub fn missing(shared: &Locked<Addresses>, removed: &BTreeSet<IpAddr>) {
     }
     addresses.source_routes.restore(&drift.expired);
     for &ip in removed.union(&drift.missing).filter(|ip| !drift.expired.contains(ip)) {
-        addresses.ledger.repaired(ip);
+        // Our own delay is no fight: counted as one, it would move a healthy group off a busy machine.
+        let robbed = !addresses.writer.has_expired(ip);
+        if robbed {
+            addresses.ledger.repaired(ip);
+        }
+        let what =
+            if robbed { "was removed by somebody else" } else { "expired, as this node was too busy to renew it" };
         let is_missing = drift.missing.contains(&ip);
-        if is_missing && addresses.ledger.record(Fight::Removed(ip), Instant::now()) {
+        if robbed && is_missing && addresses.ledger.record(Fight::Removed(ip), Instant::now()) {
             pause(shared.clone(), addresses, ip);
         } else if is_missing && let Err(why) = put_back(addresses, ip, &snapshot) {
-            addresses.reporter.log(Level::Error, format!("{ip} was removed by somebody else: {why}"));
+            addresses.reporter.log(Level::Error, format!("{ip} {what}: {why}"));
         } else {
-            addresses.reporter.log(Level::Warn, format!("{ip} was removed by somebody else; it is put back"));
+            addresses.reporter.log(Level::Warn, format!("{ip} {what}; it is put back"));
         }
     }
 }
