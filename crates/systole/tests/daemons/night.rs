@@ -105,6 +105,18 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
 }
 
 #[test]
+fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
+    let mut pair = pair("off", HARESOURCES);
+    pair.write("rc.d/notice", SCRIPT, 0o755);
+    pair.up();
+    pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
+    let typed = "mkfifo /run/keys; exec 3<>/run/keys; printf 'y\\nn\\n' >&3";
+    let drill = pair.alpha.node.sh(&format!("{typed}; script -qec 'systole drill' /dev/null <&3")).unwrap();
+    assert!(drill.out.contains("Do you see the test notice"), "{drill:?}");
+    assert!(drill.code() == Some(1) && drill.out.contains("the services passed; the notices did not"), "{drill:?}");
+}
+
+#[test]
 fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();

@@ -106,7 +106,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
     PeerRestarting { node, within_ms: None } => log Notice "Node {node} does not restart its daemon after all.";
     PeerReturned { node } =>
         log Crit "Cluster node {node} returning after partition."
-        tell News "{node} is heard again, and had never ended";
+        tell News "{node} is heard again: it was only out of reach";
     LateBeat { node, interval_ms } => log Warn "Late heartbeat: Node {node}: interval {interval_ms} ms";
     PeerRefused { node, link, why: Refusal::Key } =>
         log Error "Frames of node {node} arrive on {link} with another key than ours: it is alive and counts as such. Make \
@@ -125,7 +125,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
         tell Detail "{node} hears us again";
     ConfigurationDiffers { node } =>
         log Error "The files of node {node} differ from ours: compare ha.cf and haresources, then restart one side."
-        tell Detail "the files of {node} are not the same as ours";
+        tell Detail "the configuration of {node} differs from ours";
     OldGeneration { node, heard, known }, heard = heard.0, known = known.0 =>
         log Warn "Refused a frame of an older life of node {node} (generation {heard}, known {known}): late, or recorded \
             and sent again.";

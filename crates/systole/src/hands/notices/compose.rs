@@ -128,7 +128,7 @@ fn compare(one: &Happened, words: &Words) -> Option<String> {
     let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
     Some(format!(
         "{group} ran on {me} and on {node}{span}, and visitors reached one or the other: compare what was written on both (orders, \
-         uploads, data bases), then look for what separated the machines"
+         uploads, databases), then look for what separated the machines"
     ))
 }
 
@@ -141,7 +141,8 @@ pub fn trial(words: &Words, at_ms: u64) -> Notice {
 
 /// The first one that arrives after others were given up.
 pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
-    let title = format!("{}: {} earlier notices did not reach you", words.me, titles.len());
+    let notices = if titles.len() == 1 { "notice" } else { "notices" };
+    let title = format!("{}: {} earlier {notices} did not reach you", words.me, titles.len());
     let mut text = format!("{title}\n\n");
     text.extend(titles.iter().map(|title| format!("  - {title}\n")));
     let _ = writeln!(text, "\nWhat happened, on {}: systole history. How it stands: systole status", words.me);

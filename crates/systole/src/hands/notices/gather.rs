@@ -7,7 +7,7 @@ use crate::text::{clean, several};
 use crate::time::span;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::output::GroupChange;
+use systole_core::output::{GroupChange, MaintenanceStep};
 use systole_core::{Event, NodeName, NodeState};
 use tokio::time::Instant;
 
@@ -42,6 +42,31 @@ pub struct Happened {
 }
 
 impl Happened {
+    /// The node that has died or was stopped.
+    pub fn gone(&self) -> Option<&NodeName> {
+        match &self.fact {
+            Fact::Event(Event::PeerDead { node, .. } | Event::PeerLeft { node }) | Fact::Died(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    /// Does this put an end to that trouble?
+    fn ends(&self, trouble: &Happened) -> bool {
+        use Event::{Carrier, LinkDead, LinkUp, Maintenance, PeerDeaf, PeerReturned, PeerState};
+        let opposite = match (&trouble.fact, &self.fact) {
+            (Fact::Found(_), Fact::Mended(_))
+            | (Fact::Event(Maintenance { .. }), Fact::Event(Maintenance { step: MaintenanceStep::Ended, .. }))
+            | (Fact::Event(LinkDead { .. }), Fact::Event(LinkUp { .. }))
+            | (Fact::Event(PeerDeaf { deaf: true, .. }), Fact::Event(PeerDeaf { deaf: false, .. }))
+            | (Fact::Event(Carrier { carrier: false, .. }), Fact::Event(Carrier { carrier: true, .. })) => true,
+            (_, Fact::Event(PeerReturned { .. } | PeerState { state: NodeState::Active, .. })) => {
+                trouble.gone().is_some()
+            }
+            _ => false,
+        };
+        opposite && self.about == trouble.about && self.last_ms > trouble.last_ms
+    }
+
     /// The key of its group, and what happened to it for which reason.
     fn of_group(&self) -> Option<(&str, (GroupChange, &str))> {
         let Fact::Event(Event::Group { key, change, why, .. }) = &self.fact else { return None };
@@ -115,6 +140,11 @@ impl Batch {
     pub fn append(&mut self, other: Batch) {
         self.more += other.more;
         other.events.into_iter().for_each(|one| self.push(one));
+    }
+
+    /// What has ended that trouble since it was last seen.
+    pub fn end_of(&self, trouble: &Happened) -> Option<&Happened> {
+        self.events.iter().find(|one| one.ends(trouble))
     }
 
     /// What is news in it.

@@ -2,7 +2,7 @@
 //! that is down is told once, then each hour, and once more when it is back. The limit of one subject holds back no other.
 //! Not here: words (title, compose), which of two nodes tells (turn).
 
-use super::gather::Batch;
+use super::gather::{Batch, Happened};
 use super::subject::Subject;
 use crate::hands::news::Fact;
 use crate::verdict::stands::{Stands, stands};
@@ -24,6 +24,8 @@ const SLOW: Duration = Duration::from_secs(60);
 const STEADY: Duration = Duration::from_secs(20);
 /// The same where it went down again within the hour.
 const STEADIER: Duration = Duration::from_secs(300);
+/// A node that stays away this long does not flap, so no limit holds that back.
+const STAYS_AWAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Outage {
@@ -38,6 +40,17 @@ struct Outage {
 struct Lately {
     at: VecDeque<Instant>,
     held: Batch,
+    /// A node whose going was held back, and when that is told if it is still away.
+    away: Option<(NodeName, Instant)>,
+}
+
+impl Lately {
+    fn hold(&mut self, now: Instant, happened: Happened) {
+        if let Some(node) = happened.gone() {
+            self.away = Some((node.clone(), now + STAYS_AWAY));
+        }
+        self.held.push(happened);
+    }
 }
 
 /// What is to be told now.
@@ -107,7 +120,8 @@ impl Ledger {
     pub fn due(&self, now: Instant) -> Option<Instant> {
         let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
         let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
-        free.into_iter().chain((!self.outages.is_empty()).then_some(now + LOOK)).min()
+        let away = self.lately.values().filter_map(|lately| Some(lately.away.as_ref()?.1));
+        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + LOOK)).min()
     }
 
     /// What is to be told, by what has happened, how it stands, and what people know.
@@ -185,45 +199,49 @@ impl Ledger {
         // That a service which is down could not be started is no other news, also before people know that it is down.
         let is_down = |key: &String| self.outages.contains_key(key);
         batch.events.retain(|one| !matches!(&one.about, Subject::HereOf(key, _) if is_down(key)));
-        // That the other node took over from a dead one is told each time.
-        let taken_over = batch.news().any(|one| is_gone(&one.fact)) && batch.news().any(|one| is_taken(&one.fact));
+        let taken_over = batch.news().any(|one| one.gone().is_some()) && batch.news().any(|one| is_taken(&one.fact));
         let mut subjects: BTreeSet<Subject> = batch.news().map(|one| one.about.clone()).collect();
         subjects
             .extend(self.lately.iter().filter(|(_, lately)| !lately.held.events.is_empty()).map(|(s, _)| s.clone()));
         let mut chosen = BTreeSet::new();
-        for subject in subjects {
-            let news = batch.news().any(|one| one.about == subject);
-            let lately = self.lately.entry(subject.clone()).or_default();
-            lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
-            let down = match &subject {
-                Subject::Group(key) => self.outages.get(key).and_then(|outage| outage.told),
+        for subject in &subjects {
+            let mut news = batch.news().filter(|one| one.about == *subject).peekable();
+            let outage = match subject {
+                Subject::Group(key) => self.outages.get(key).filter(|outage| outage.told.is_some()),
                 _ => None,
             };
-            let told = ["down", "back"].iter().any(|state| telling.tells(&subject, state));
+            let lately = self.lately.entry(subject.clone()).or_default();
+            lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
+            // No limit holds back a takeover, a split brain, or a node that stays away.
+            let takeover = taken_over && news.peek().is_some() && outage.is_none_or(|outage| outage.back.is_some());
+            let split = news.any(|one| matches!(one.fact, Fact::Event(Event::BothHold { .. })));
+            let away =
+                lately.away.take_if(|(_, at)| *at <= now.at).is_some_and(|(node, _)| self.gone.contains_key(&node));
+            let told = ["down", "back"].iter().any(|state| telling.tells(subject, state));
             // A group that is down is reported at the beginning and every hour, and not in between.
-            if told || down.is_none() && (taken_over && news || lately.at.len() < FEW) {
+            if told || takeover || split || away || outage.is_none() && lately.at.len() < FEW {
                 lately.at.push_back(now.at);
+                lately.away = None;
                 telling.batch.append(std::mem::take(&mut lately.held));
-                if !told {
-                    telling.covers(&subject, "", now.began);
+                // Other news of the group, told by the other node, does not stand in for a split brain.
+                if split || !told {
+                    telling.covers(subject, if split { "both" } else { "" }, now.began);
                 }
                 chosen.insert(subject);
             }
         }
         telling.batch.more += batch.more;
-        for happened in batch.events {
+        // Details of a subject without news are dropped. If they were held, they would become a notice of their own.
+        for happened in batch.events.into_iter().filter(|one| subjects.contains(&one.about)) {
             if chosen.contains(&happened.about) {
                 telling.batch.push(happened);
             } else if let Some(lately) = self.lately.get_mut(&happened.about) {
-                lately.held.push(happened);
+                lately.hold(now.at, happened);
             }
         }
+        telling.batch.events.sort_by_key(|one| one.at_ms);
         self.lately.retain(|_, lately| !lately.at.is_empty() || !lately.held.events.is_empty());
     }
-}
-
-fn is_gone(fact: &Fact) -> bool {
-    matches!(fact, Fact::Died(_) | Fact::Event(Event::PeerDead { .. } | Event::PeerLeft { .. }))
 }
 
 fn is_taken(fact: &Fact) -> bool {
@@ -235,7 +253,7 @@ fn explains(batch: &Batch, key: &str) -> bool {
     use GroupChange::{Blocked, Failed, LeftFailed};
     batch.news().any(|one| match &one.fact {
         Fact::Event(Event::Group { key: of, change: Failed | LeftFailed | Blocked, .. }) => of == key,
-        fact => is_gone(fact),
+        _ => one.gone().is_some(),
     })
 }
 

@@ -3,7 +3,7 @@
 
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
-use crate::hands::news::{Fact, Words};
+use crate::hands::news::{Fact, Weight, Words};
 use crate::time::span;
 use crate::verdict::stands::{Stands, stands, why_down};
 use std::collections::BTreeMap;
@@ -108,17 +108,14 @@ fn moved(telling: &Telling, told: &[&str], words: &Words) -> Option<String> {
 
 /// The node that has gone within this notice, and how.
 fn gone(telling: &Telling) -> Option<&String> {
-    telling.batch.events.iter().find_map(|one| match &one.fact {
-        Fact::Event(Event::PeerDead { node, .. } | Event::PeerLeft { node }) | Fact::Died(node) => {
-            telling.gone.get(node)
-        }
-        _ => None,
-    })
+    telling.batch.events.iter().find_map(|one| telling.gone.get(one.gone()?))
 }
 
 /// No group has moved, and all are served.
 fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> String {
-    if let Some(gone) = gone(telling) {
+    let batch = &telling.batch;
+    let lasts = |one: &Happened| batch.end_of(one).is_none();
+    if let Some(gone) = gone(telling).filter(|_| batch.news().any(|one| one.gone().is_some() && lasts(one))) {
         let groups = status.into_iter().flat_map(|status| &status.groups);
         let mine: Vec<&str> =
             groups.filter(|group| group.owners.contains(&words.me)).map(|group| group.key.as_str()).collect();
@@ -128,9 +125,9 @@ fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
             None => gone.clone(),
         };
     }
-    // The worst, and of these the first.
-    let Batch { events, .. } = &telling.batch;
-    match events.iter().rev().max_by_key(|one| one.weight) {
+    // The worst that lasts, and of these the first. A trouble that is over is told by its end.
+    let worst = batch.events.iter().rev().max_by_key(|one| (one.weight > Weight::Detail, lasts(one), one.weight));
+    match worst.map(|one| batch.end_of(one).unwrap_or(one)) {
         // It speaks of its own machine as "here".
         Some(Happened { fact: Fact::Found(_) | Fact::Mended(_), text, .. }) => format!("{}: {text}", words.me),
         Some(one) => one.text.clone(),

@@ -41,3 +41,20 @@ async fn a_dead_node_whose_address_answers_is_urgent() {
     let notice = alpha.heard.recv().await.unwrap();
     assert_eq!((notice.title.as_str(), notice.urgent), ("two machines answer for 192.168.1.236", true));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_trouble_that_is_over_is_not_the_subject() {
+    let deaf = |deaf| Event::PeerDeaf { node: name("beta"), deaf };
+    let (left, back) = (Event::PeerLeft { node: name("beta") }, NodeState::Active);
+    for (events, title) in [
+        (vec![deaf(true), deaf(false)], "beta hears us again"),
+        (vec![deaf(true), deaf(false), deaf(true)], "beta does not hear us"),
+        (vec![deaf(true), deaf(false), silent("beta", "eth0")], "beta is not heard over eth0"),
+        (vec![left, Event::PeerState { node: name("beta"), state: back }], "beta is back"),
+    ] {
+        let mut alpha = node("alpha");
+        (0..).zip(events).for_each(|(at_ms, event)| alpha.notices.told(at_ms, event.into()));
+        let told = alpha.heard.recv().await.unwrap().title;
+        assert!(told.starts_with(title), "{told}");
+    }
+}

@@ -110,7 +110,7 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
     assert!(told[1].starts_with("notices do not reach http://127.0.0.1"), "{told:?}");
     while !reported(&mut log).await.starts_with("mended: notices to http://127.0.0.1") {}
     let last = std::iter::from_fn(|| got.try_recv().ok()).last().unwrap().body;
-    assert!(last.contains("1 earlier notices did not reach you") && last.contains("shop is down"), "{last}");
+    assert!(last.contains("1 earlier notice did not reach you") && last.contains("shop is down"), "{last}");
 }
 
 #[tokio::test]
