@@ -94,8 +94,8 @@ impl Book {
     }
 
     fn push(&mut self, at_ms: u64, text: &str) {
-        // After the loss of the file, numbers begin above what the other nodes remember.
-        let number = self.entries.back().map_or(at_ms / 1000, |last| last.number + 1);
+        // A power cut may lose the last entries, or the file. The clock keeps numbers above what the other nodes remember.
+        let number = (self.newest() + 1).max(at_ms / 1000);
         self.entries.push_back(Entry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
         if self.entries.len() > KEPT {
             self.entries.pop_front();
@@ -120,6 +120,16 @@ mod tests {
         let events = (0..500).flat_map(|n| [(n, "starts", n), (n, if n == 7 { "fails" } else { "runs" }, n)]);
         let (all, most) = ("g0 (and g1, g2 and 497 more) starts", "g0 (and g1, g2 and 496 more) runs");
         assert_eq!(after_a_death(events.chain([(600, "runs", 7)])), ["a is dead", all, most, "g7 fails", "g7 runs"]);
+    }
+
+    #[test]
+    fn numbers_that_a_power_cut_lost_are_not_given_again() {
+        let mut book = Book::default();
+        book.note(100_000, "on disk");
+        let mut next = Book::read(book.text().as_bytes());
+        book.note(101_000, "heard by the other node, and lost");
+        next.note(130_000, "after the boot");
+        assert!(next.newest() > book.newest());
     }
 
     #[test]
