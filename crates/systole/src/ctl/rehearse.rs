@@ -5,6 +5,7 @@
 
 mod json;
 pub mod level;
+mod names;
 pub mod replay;
 pub mod situation;
 mod table;
@@ -16,6 +17,7 @@ use crate::ctl::check::render;
 use crate::machine::surroundings;
 use crate::paths::Paths;
 use clap::{Args, ValueEnum};
+use names::Names;
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -52,6 +54,7 @@ pub enum Format {
 /// Everything that was found out, for the two ways to show it.
 struct Rehearsal {
     stage: Stage,
+    names: Names,
     rows: Vec<Row>,
     /// Absent when only some faults were asked for.
     whole: Option<Whole>,
@@ -71,7 +74,8 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
         Ok(stage) => stage,
         Err(why) => return fail("rehearse", &why),
     };
-    let rehearsal = rehearse(stage, arguments.fault.as_deref());
+    let rehearsal =
+        Rehearsal { names: Names::read(paths, stage.plan()), ..rehearse(stage, arguments.fault.as_deref()) };
     if rehearsal.rows.is_empty() {
         let word = arguments.fault.as_deref().unwrap_or_default();
         return fail("rehearse", &format!("no fault has {word} in its name; `systole plan` lists them all\n"));
@@ -96,7 +100,7 @@ fn rehearse(stage: Stage, word: Option<&str>) -> Rehearsal {
         };
         Whole { pairs: stage.pairs(&rows, jobs, progress("pairs of faults")), level, proposal }
     });
-    Rehearsal { stage, rows, whole, seconds: begun.elapsed().as_secs_f64() }
+    Rehearsal { stage, names: Names::default(), rows, whole, seconds: begun.elapsed().as_secs_f64() }
 }
 
 /// The cluster of the files, started and quiet; otherwise why there is none, ready to be shown. Of many groups those that
@@ -113,6 +117,15 @@ fn plan(paths: &Paths) -> Result<Plan, String> {
 }
 
 fn plan_of(sources: Sources, around: Surroundings) -> Result<Plan, String> {
+    let (sources, around) = anywhere(sources, around);
+    Plan::from_sources(&sources, &around).map_err(|refused| {
+        let errors = refused.diagnostics.iter().filter(|d| d.severity == Severity::Error);
+        errors.map(|error| render(error) + "\n\n").collect()
+    })
+}
+
+/// The same without what only this machine knows.
+fn anywhere(sources: Sources, around: Surroundings) -> (Sources, Surroundings) {
     let text = b"auth 1\n1 sha1 keys-play-no-part-here\n".to_vec().into();
     let keys = SourceFile { path: "authkeys".into(), text, mode: 0o600, uid: around.my_uid };
     let sources = Sources { authkeys: Ok(keys), ..sources };
@@ -120,11 +133,7 @@ fn plan_of(sources: Sources, around: Surroundings) -> Result<Plan, String> {
     // In which network an address is decides what a cut cable means, here as in `check`.
     let interfaces = around.hiding(|_| true);
     let Surroundings { catalogue, my_uid, uname, .. } = around;
-    let around = Surroundings { catalogue, my_uid, uname, interfaces, ..unknown };
-    Plan::from_sources(&sources, &around).map_err(|refused| {
-        let errors = refused.diagnostics.iter().filter(|d| d.severity == Severity::Error);
-        errors.map(|error| render(error) + "\n\n").collect()
-    })
+    (sources, Surroundings { catalogue, my_uid, uname, interfaces, ..unknown })
 }
 
 fn fail(command: &str, why: &str) -> ExitCode {

@@ -46,7 +46,8 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
         .map(|group| (group, decisions.iter().find(|known| known.group == group.group)))
         .collect();
     if let (true, Some(named)) = (groups.is_empty(), &named) {
-        eprintln!("systole: no group is called {named:?}; the groups are {}", clean(&keys.join(", "), 4096));
+        let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();
+        eprintln!("systole: no group is called {named:?}; the groups are {}", clean(&names.join(", "), 4096));
         return ExitCode::from(exit::REFUSED);
     }
     let text = if arguments.json {

@@ -1,6 +1,7 @@
 //! The protection level for `check` and `status`: derived from the files, never asserted.
 //! Not here: deriving it (systole-sim).
 
+use super::names::Names;
 use super::{jobs, json, plan_of, table};
 use crate::ctl::output;
 use crate::machine::{running, surroundings};
@@ -50,7 +51,9 @@ pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> S
         _ => format!("Not counted, as no beat can pass there now: {}.\n", names.join(", ")),
     };
     match of(configuration, idle) {
-        Ok((level, raise)) => format!("{}{without}\n", table::of_level(&level, raise.as_ref())),
+        Ok((level, raise)) => {
+            format!("{}{without}\n", Names::of(&configuration.groups).put_in(&table::of_level(&level, raise.as_ref())))
+        }
         Err(why) => format!("Protection level not derived: {why}.\n{without}\n"),
     }
 }

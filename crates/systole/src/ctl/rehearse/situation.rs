@@ -1,6 +1,7 @@
 //! `systole plan`: one situation on the files of this cluster, moment by moment; or what other files would change.
 //! Not here: all situations at once (rehearse).
 
+use super::names::Names;
 use super::{Format, fail, jobs, json, plan, progress, show, stage, table};
 use crate::paths::Paths;
 use crate::text::clean;
@@ -32,7 +33,7 @@ pub fn run(arguments: &PlanArgs, paths: &Paths) -> ExitCode {
     let text = match (&arguments.against, arguments.words.as_slice()) {
         (Some(directory), _) => change(&stage, directory, paths, arguments.format),
         (None, []) => Ok(list(&stage, arguments.format)),
-        (None, words) => situation(&stage, &words.join(" "), arguments.format),
+        (None, words) => situation(&stage, &words.join(" "), paths, arguments.format),
     };
     match text {
         Ok(text) => show(&text),
@@ -60,7 +61,7 @@ fn list(stage: &Stage, format: Format) -> String {
     text
 }
 
-fn situation(stage: &Stage, words: &str, format: Format) -> Result<String, String> {
+fn situation(stage: &Stage, words: &str, paths: &Paths, format: Format) -> Result<String, String> {
     let (name, acts) =
         stage.read(words).map_err(|why| format!("{}; `systole plan` lists what can happen\n", clean(&why, 400)))?;
     let row = stage.situation(name, acts);
@@ -70,10 +71,11 @@ fn situation(stage: &Stage, words: &str, format: Format) -> Result<String, Strin
         let lines: Vec<Value> = lines.collect();
         return Ok(format!("{}\n", json!({"situation": json::fault(stage, &row), "timeline": lines})));
     }
+    let names = Names::read(paths, stage.plan());
     let mut text = format!("{}\n\n", clean(&row.incident.name, 400));
     let width = timeline.iter().map(|(_, who, _)| who.chars().count()).max().unwrap_or(0);
     for (at, who, what) in &timeline {
-        let _ = writeln!(text, "{at:>7.1} s  {who:<width$}  {}", clean(what, 400));
+        let _ = writeln!(text, "{at:>7.1} s  {who:<width$}  {}", clean(&names.put_in(what), 400));
     }
     text.push('\n');
     for group in 0..stage.plan().groups().len() {
@@ -82,7 +84,7 @@ fn situation(stage: &Stage, words: &str, format: Format) -> Result<String, Strin
         let held = matches!(course.lasting, Stands::Doubled(_));
         let two = if held { "until mended".to_owned() } else { span(two) };
         let story = clean(&sentence(stage.plan(), course), 400);
-        let _ = writeln!(text, "{}: {story}", clean(&stage.names(&[group]), 400));
+        let _ = writeln!(text, "{}: {story}", clean(&names.put_in(&stage.names(&[group])), 400));
         let _ = writeln!(text, "  outage {}, two holders {two}", table::outage(&row, group));
     }
     Ok(text)
@@ -104,22 +106,24 @@ fn change(now: &Stage, directory: &std::path::Path, paths: &Paths, format: Forma
         let levels = json!({"was": level(&levels.0), "will_be": level(&levels.1)});
         return Ok(format!("{}\n", json!({"groups": groups, "faults": faults, "level": levels})));
     }
+    let (old, new) = (Names::read(paths, now.plan()), Names::read(&theirs, then.plan()));
+    let named = |text: &str, most| clean(&old.put_in(&new.put_in(text)), most);
     let mut text = String::from("Groups\n");
-    groups.iter().for_each(|line| text.push_str(&format!("  {}\n", clean(line, 400))));
+    groups.iter().for_each(|line| text.push_str(&format!("  {}\n", named(line, 400))));
     text.push_str("\nFaults that come out differently\n");
     for (fault, was, will) in &faults {
         let _ = writeln!(
             text,
             "  {}\n    was:     {}\n    will be: {}",
             clean(fault, 200),
-            clean(was, 400),
-            clean(will, 400)
+            named(was, 400),
+            named(will, 400)
         );
     }
     if faults.is_empty() {
         text.push_str("  none\n");
     }
-    let level = |level: &Level| format!("{} ({}; {})", level.number, level.means, clean(&level.because, 1000));
+    let level = |level: &Level| format!("{} ({}; {})", level.number, level.means, named(&level.because, 1000));
     let _ = writeln!(text, "\nProtection level\n  was:     {}\n  will be: {}", level(&levels.0), level(&levels.1));
     Ok(text)
 }
@@ -191,7 +195,7 @@ pub(super) mod tests_only {
     use super::*;
 
     pub fn situation(paths: &Paths, words: &str) -> Result<String, String> {
-        super::situation(&stage(paths, words)?, words, Format::Human)
+        super::situation(&stage(paths, words)?, words, paths, Format::Human)
     }
 
     pub fn change(paths: &Paths, directory: &std::path::Path) -> Result<String, String> {

@@ -4,7 +4,7 @@
 use super::{Rehearsal, Whole};
 use crate::text::clean;
 use std::fmt::Write as _;
-use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Stands, Summary, sentence, span};
+use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stands, Summary, sentence, span};
 
 /// The number of pairs shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
@@ -18,18 +18,17 @@ const HEADINGS: [(Kind, &str); 4] = [
 /// The whole page.
 pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     let mut text = String::new();
-    let stage = &rehearsal.stage;
     for (kind, heading) in HEADINGS {
         let mut rows: Vec<&Row> = rehearsal.rows.iter().filter(|row| row.incident.kind == kind).collect();
         rows.sort_by_key(|row| std::cmp::Reverse(row.badness()));
-        let lines: Vec<[String; 5]> = rows.iter().flat_map(|row| lines(stage, row)).collect();
+        let lines: Vec<[String; 5]> = rows.iter().flat_map(|row| lines(rehearsal, row)).collect();
         if !lines.is_empty() {
             text.push_str(&format!("{heading}\n{}\n", columns(&lines)));
         }
     }
     if let Some(Whole { pairs, level, proposal }) = &rehearsal.whole {
         text.push_str(&of_pairs(rehearsal, pairs, all_pairs));
-        text.push_str(&of_level(level, proposal.as_ref()));
+        text.push_str(&rehearsal.names.put_in(&of_level(level, proposal.as_ref())));
     }
     let faults = if rehearsal.rows.len() == 1 { "fault" } else { "faults" };
     let _ = writeln!(text, "\n{} single {faults} rehearsed in {:.1} s.", rehearsal.rows.len(), rehearsal.seconds);
@@ -37,7 +36,7 @@ pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
 }
 
 /// A line for each way in which the groups fare; mostly there is one.
-fn lines(stage: &Stage, row: &Row) -> Vec<[String; 5]> {
+fn lines(Rehearsal { stage, names, .. }: &Rehearsal, row: &Row) -> Vec<[String; 5]> {
     let mut ways: Vec<(String, Vec<usize>)> = Vec::new();
     for group in 0..stage.plan().groups().len() {
         let Some(course) = row.worst(group) else { continue };
@@ -49,7 +48,7 @@ fn lines(stage: &Stage, row: &Row) -> Vec<[String; 5]> {
     }
     let several = ways.len() > 1;
     let line = |(story, groups): (String, Vec<usize>)| {
-        let story = if several { format!("{}: {story}", stage.names(&groups)) } else { story };
+        let story = if several { format!("{}: {story}", names.put_in(&stage.names(&groups))) } else { story };
         let worst = groups.iter().max_by_key(|group| row.worst(**group).map(Course::badness)).copied().unwrap_or(0);
         let doubled = groups.iter().flat_map(|group| row.of_group(*group)).map(|course| course.doubled_ms).max();
         let until = row.worst(worst);

@@ -85,6 +85,16 @@ fn a_situation_and_a_change_are_told() {
     }
 }
 
+#[test]
+fn a_group_with_a_name_is_told_by_it() {
+    let root = directory("bcast eth0\n", "alpha IPaddr2::192.168.1.236/24/eth0\n#@ name=shop\n");
+    let other = directory(MEDIA, "beta IPaddr2::192.168.1.236/24/eth0\n");
+    let situation = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
+    let change = told::change(&paths(root.path()), other.path()).unwrap();
+    assert!(situation.contains("shop: beta serves it") && !situation.contains("192.168."), "{situation}");
+    assert!(change.contains("shop moves from alpha to beta") && change.contains("both nodes hold shop"), "{change}");
+}
+
 fn in_force(status: &systole_core::Status, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
     level::of_files(paths, Faults { fixed: fixed.to_vec(), ..Faults::of(status, &Default::default()) }).unwrap()
 }
