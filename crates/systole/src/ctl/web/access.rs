@@ -93,7 +93,7 @@ impl Access {
             }
             _ if uri.path() == "/" => Verdict::Ask,
             _ => Verdict::Refused(
-                "open this page once with ?token=WORD behind its address, or send Authorization: Bearer WORD",
+                "open this page once with ?token=TOKEN behind its address, or send Authorization: Bearer TOKEN",
             ),
         }
     }

@@ -93,7 +93,9 @@ pub fn of(seen: &Seen, stories: &Stories) -> View {
         nodes: status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(|one| node(one, status)).collect(),
         groups,
         history: days(stories, now_ms),
-        remarks: remarks.chain(seen.level.iter().map(|level| level.text.clone())).collect(),
+        remarks: remarks
+            .chain(seen.level.iter().map(|level| verdict::with_names(&level.text, status).replace("\n  ", "; ")))
+            .collect(),
         ..View::default()
     };
     answered(view, seen, now_ms)

@@ -111,7 +111,7 @@ function stale() {
   document.body.classList.add("stale");
   const since = last && `Below is how it stood at ${last.time}. This page keeps asking.`;
   if (!refused) return verdict({ tone: "unknown", word: "Not known", headline: `No answer from ${location.hostname}`, since });
-  const cure = "Both nodes need the same word in their file webtoken.";
+  const cure = "Both nodes need the same file webtoken.";
   verdict({ tone: "unknown", word: "Not known", headline: "The token is refused", since: cure }, link("./", "Enter it"));
 }
 
