@@ -63,12 +63,12 @@ impl Profile {
     pub fn promises(self) -> &'static str {
         match self {
             Profile::Tutorial => {
-                "a dead node is replaced after 10 s, after about 3 s once a quiet day was observed over two media; no stall \
-                 below 10 s moves anything"
+                "a dead node is replaced after 10 s, or after about 0.6 s where its pulse stops, as that of a paused machine \
+                 does too (`#@ fastdead off`: no stall below 10 s moves anything)"
             }
             Profile::Default => {
-                "a dead node is replaced after 2 s, after about 0.8 s once a quiet day was observed over two media; no stall \
-                 below 2 s moves anything"
+                "a dead node is replaced after 2 s, or after about 0.6 s where its pulse stops, as that of a paused machine \
+                 does too (`#@ fastdead off`: no stall below 2 s moves anything)"
             }
             Profile::Fast => {
                 "a dead node is replaced after 0.03 s; a machine that stands still for longer is a dead one"
@@ -85,7 +85,7 @@ impl Profile {
             Profile::Tutorial => "nothing; a second link keeps a pulled cable from causing a split brain",
             Profile::Default => "two links on different cables, and processors that are never kept from heart for 2 s",
             Profile::Fast => {
-                "two media (a serial line needs 460,800 baud), real-time rights for heart (`realtime on`), machines of your \
+                "two links (a serial line needs 460,800 baud), real-time rights for heart (`realtime on`), machines of your \
                  own that are never paused, and a network that never loses a beat for 0.03 s; addresses outlive the verdict \
                  here, so a stopped daemon keeps its own for a second"
             }
