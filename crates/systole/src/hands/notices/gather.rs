@@ -147,6 +147,14 @@ impl Batch {
         self.events.iter().find(|one| one.ends(trouble))
     }
 
+    /// Did a start of that group fail here?
+    pub fn failed_to_start(&self, key: &str) -> bool {
+        self.events
+            .iter()
+            .filter_map(Happened::of_group)
+            .any(|(of, (change, _))| of == key && change == GroupChange::Failed)
+    }
+
     /// What is news in it.
     pub fn news(&self) -> impl Iterator<Item = &Happened> {
         self.events.iter().filter(|one| one.weight > Weight::Detail)

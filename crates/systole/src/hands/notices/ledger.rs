@@ -135,6 +135,10 @@ impl Ledger {
                     self.unserved(now, &group.key, Duration::ZERO, &mut telling);
                 }
                 Stands::Down => self.unserved(now, &group.key, SURE, &mut telling),
+                // A service that is slow to fail is nearly always being tried.
+                Stands::Tried if batch.failed_to_start(&group.key) => {
+                    self.unserved(now, &group.key, Duration::ZERO, &mut telling);
+                }
                 Stands::Tried => self.unserved(now, &group.key, SLOW, &mut telling),
             }
         }

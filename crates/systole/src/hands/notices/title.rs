@@ -9,7 +9,7 @@ use crate::verdict::stands::{Stands, stands, why_down};
 use std::collections::BTreeMap;
 use systole_core::output::GroupChange;
 use systole_core::status::GroupStatus;
-use systole_core::{Event, Status};
+use systole_core::{Event, Fitness, Status};
 
 /// More would fit on no phone.
 const PARTS: usize = 3;
@@ -71,7 +71,9 @@ fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec
     };
     let mut by_reason: BTreeMap<String, Vec<&'a str>> = BTreeMap::new();
     for group in status.groups.iter().filter(is_down) {
-        let why = why_down(group, status, &telling.gone);
+        // During the next try the status has forgotten that the last one failed.
+        let fitness = if telling.batch.failed_to_start(&group.key) { Fitness::Failed } else { group.fitness };
+        let why = why_down(&GroupStatus { fitness, ..group.clone() }, status, &telling.gone);
         let long = telling.down.get(&group.key).filter(|ms| **ms >= LONG_MS);
         let lasts = long.map(|ms| format!(" for {}", span(*ms))).unwrap_or_default();
         let colon = if why.is_empty() { "" } else { ": " };

@@ -58,3 +58,17 @@ async fn a_trouble_that_is_over_is_not_the_subject() {
         assert!(told.starts_with(title), "{told}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_shop_whose_start_failed_is_down_while_it_is_tried_again() {
+    let mut beta = node("beta");
+    beta.stands(|status| {
+        dead(status);
+        status.groups[0].owners.clear();
+        status.groups[0].here = ClaimState::Starting;
+    });
+    beta.told(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
+    beta.told(group(GroupChange::Failed, "apache2: start failed"));
+    beta.told(group(GroupChange::Acquiring, "alpha is dead"));
+    assert_eq!(beta.heard.recv().await.unwrap().title, "shop is down: alpha is dead, and beta cannot start it");
+}
