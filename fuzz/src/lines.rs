@@ -7,6 +7,7 @@ use crate::protocol::lines as framing;
 use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Wanted, understand};
 use crate::{core, pieces};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
