@@ -64,6 +64,18 @@ impl Echo {
     /// # Errors
     /// The payload is longer than [`PAYLOAD_MAX`], or there is no way to `to` now.
     pub fn send(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8]) -> io::Result<bool> {
+        self.send_with(to, sequence, payload, 0)
+    }
+
+    /// The same to a host that has just answered. The kernel then keeps its hardware address, and does not ask for it again.
+    ///
+    /// # Errors
+    /// As [`Echo::send`].
+    pub fn send_again(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8]) -> io::Result<bool> {
+        self.send_with(to, sequence, payload, libc::MSG_CONFIRM)
+    }
+
+    fn send_with(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8], flags: libc::c_int) -> io::Result<bool> {
         let packet = self.buffer.get_mut(..HEADER + payload.len()).filter(|_| payload.len() <= PAYLOAD_MAX);
         let packet = packet.ok_or(io::ErrorKind::InvalidInput)?;
         let (header, body) = packet.split_at_mut(HEADER);
@@ -74,7 +86,7 @@ impl Echo {
         if let Some(place) = packet.get_mut(2..4) {
             place.copy_from_slice(&sum);
         }
-        match self.socket.send_to(packet, &SocketAddrV4::new(to, 0).into()) {
+        match self.socket.send_to_with_flags(packet, &SocketAddrV4::new(to, 0).into(), flags) {
             Ok(_) => Ok(true),
             Err(e) if would_block(&e) => Ok(false),
             Err(e) => Err(e),

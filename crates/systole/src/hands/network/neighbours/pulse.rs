@@ -7,7 +7,7 @@ use crate::hands::network::kernel;
 use crate::hands::network::wire::asker::{Asker, Sent};
 use crate::hands::network::wire::pace::Need;
 use crate::hands::task::Locked;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use systole_core::{Input, LinkName, Protocol, Pulser, Reply};
 use systole_sys::icmp::Echo;
 use tokio::sync::mpsc::UnboundedSender;
@@ -23,6 +23,9 @@ struct Target {
     asker: Asker,
     /// Nothing over IPv6.
     echo: Option<Echo>,
+    /// Its addresses that have echoed since the last question. The kernel is told of them. Otherwise it checks the hardware
+    /// address twice a minute, and if those frames are lost it holds back pings and unicast beats together for a second.
+    echoed: Vec<Ipv4Addr>,
 }
 
 /// Tells heart of each change, until the task is dropped.
@@ -68,7 +71,7 @@ fn open(census: &Census, links: &[LinkName], addresses: &[IpAddr]) -> Vec<Target
         // Other pings of hands have the process id itself.
         let id = !(std::process::id() & 0xffff) as u16;
         let echo = if let IpAddr::V4(source) = source { Echo::open_at(id, source).ok() } else { None };
-        Some(Target { asker, echo })
+        Some(Target { asker, echo, echoed: Vec::new() })
     };
     census.interfaces(&snapshot).filter(|on| links.iter().any(|link| *link.0 == on.name)).filter_map(target).collect()
 }
@@ -86,12 +89,14 @@ impl Target {
         let mut sent = Ok(());
         for ip in &self.asker.segment.ips {
             if let (IpAddr::V4(ip), Some(echo)) = (ip, &mut self.echo) {
-                let _ = echo.send(*ip, sequence, b"systole pulse");
+                let send = if self.echoed.contains(ip) { Echo::send_again } else { Echo::send };
+                let _ = send(echo, *ip, sequence, b"systole pulse");
             }
             if (arp || ip.is_ipv6()) && self.asker.ask(*ip, Need::Normal) == Ok(Sent::Withheld) {
                 sent = Err(Withheld);
             }
         }
+        self.echoed.clear();
         sent
     }
 
@@ -101,7 +106,7 @@ impl Target {
         let ips = &self.asker.segment.ips;
         let claimed = claims.iter().any(|claim| ips.contains(&claim.ip) && claim.wants.is_none());
         let senders = std::iter::from_fn(|| Some(self.echo.as_mut()?.receive().ok()??.from));
-        let echoes = senders.take(BURST).filter(|from| ips.contains(&IpAddr::V4(*from))).count();
-        if echoes > 0 || claimed && v6 { Some(Protocol::Icmp) } else { claimed.then_some(Protocol::Arp) }
+        self.echoed.extend(senders.take(BURST).filter(|from| ips.contains(&IpAddr::V4(*from))));
+        if !self.echoed.is_empty() || claimed && v6 { Some(Protocol::Icmp) } else { claimed.then_some(Protocol::Arp) }
     }
 }

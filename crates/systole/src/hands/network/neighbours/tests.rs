@@ -140,3 +140,22 @@ fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
         }
     });
 }
+
+#[test]
+fn lost_questions_of_the_kernel_do_not_stop_a_pulse() {
+    in_private_network(|| async {
+        cable();
+        let far = Far::with(&["10.9.0.2/24"]);
+        // This kernel doubts a hardware address after two seconds or so, and gives it up at once.
+        ip("ntable change name arp_cache dev left base_reachable 1000 delay_probe 1000 retrans 20");
+        let (mut neighbours, mut said) = neighbours();
+        neighbours.take_pulse(vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
+        let echo = Echo::Answers(Protocol::Icmp);
+        assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo }))));
+        far.run(
+            "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
+             add rule netdev port in arp operation request drop'",
+        );
+        assert_eq!(tokio::time::timeout(Duration::from_secs(4), said.recv()).await.ok(), None);
+    });
+}
