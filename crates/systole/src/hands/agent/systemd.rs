@@ -54,7 +54,7 @@ impl Unit {
 
     /// As it is with all that do its work.
     pub async fn status(&self, limits: &Limits) -> State {
-        match within(limits.monitor, Whole::of(&self.bus, &self.name)).await {
+        match within(limits.monitor, self.bus.keeping(&self.name, Whole::of(&self.bus, &self.name))).await {
             Ok(whole) => whole.state(),
             Err(why) => State::Unknown(why),
         }

@@ -59,6 +59,18 @@ impl Bus {
         };
         proxy(&live, "/org/freedesktop/systemd1", MANAGER).await
     }
+
+    /// Keeps a unit loaded during `work`. systemd forgets an inactive unit that nobody refers to, and with it what its
+    /// conditions were. It then reads the files again for each question, while a takeover waits.
+    pub async fn keeping<T>(&self, name: &str, work: impl Future<Output = zbus::Result<T>>) -> zbus::Result<T> {
+        let manager = self.manager().await?;
+        let kept = manager.call::<_, _, ()>("RefUnit", &name).await.is_ok();
+        let result = work.await;
+        if kept {
+            let _ = manager.call::<_, _, ()>("UnrefUnit", &name).await;
+        }
+        result
+    }
 }
 
 pub async fn proxy(connection: &Connection, path: &str, interface: &'static str) -> zbus::Result<Proxy<'static>> {

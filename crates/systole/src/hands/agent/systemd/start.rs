@@ -13,14 +13,7 @@ type Condition = (String, bool, bool, String, i32);
 
 /// Gives what was wrong, as the rest of a sentence.
 pub async fn start(bus: &Bus, name: &str) -> zbus::Result<Option<Failure>> {
-    let manager = bus.manager().await?;
-    // What nobody refers to is forgotten as soon as it is inactive, and with it what its conditions were.
-    let kept = manager.call::<_, _, ()>("RefUnit", &name).await.is_ok();
-    let wrong = try_to_start(bus, name).await;
-    if kept {
-        let _ = manager.call::<_, _, ()>("UnrefUnit", &name).await;
-    }
-    wrong
+    bus.keeping(name, try_to_start(bus, name)).await
 }
 
 async fn try_to_start(bus: &Bus, name: &str) -> zbus::Result<Option<Failure>> {

@@ -351,3 +351,18 @@ async fn a_start_is_waited_for_while_systemd_executes_itself_anew() {
     started.unwrap();
     assert_eq!(long.status(&limits).await, State::Running);
 }
+
+#[tokio::test]
+async fn a_unit_that_rests_is_read_once_for_its_status() {
+    let systemd = boot(&UNITS);
+    let bus = bus(&systemd);
+    let mut forgotten = [bus.manager().await.unwrap().receive_signal("UnitRemoved").await.unwrap()];
+    let status = async {
+        assert_eq!(Unit::new("plain", bus.clone()).status(&Limits::default()).await, State::Stopped);
+        // Its answer comes after all signals about the other unit.
+        Whole::of(&bus, "crash.service").await
+    };
+    let (_, seen) = super::bus::beside(&mut forgotten, status).await;
+    let names = seen.iter().map(|signal| signal.body().deserialize::<(String, zbus::OwnedObjectPath)>().unwrap().0);
+    assert_eq!(names.filter(|name| name == "plain.service").count(), 1);
+}
