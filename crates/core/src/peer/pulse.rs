@@ -50,18 +50,23 @@ impl Cluster {
         if let Some(peer) = self.partner_mut() {
             // A dead peer may wake, and then its gap is learnt.
             let stop = peer.pulse.stop.filter(|_| !peer.is_alive());
-            peer.pulse = Pulsing { links: links.clone(), answers: None, stop };
+            peer.pulse = Pulsing { links: links.clone(), answers: None, stop, open_gap: None };
         }
         self.outbox.push(Output::Question(Question::Pulse { node, links }));
     }
 
     pub(crate) fn heard_pulse(&mut self, echo: Echo) {
         let now = self.clock.now;
-        let Some(Peer { pulse, .. }) = self.partner_mut().filter(|peer| !peer.pulse.links.is_empty()) else { return };
+        let Some(Peer { pulse, gaps, .. }) = self.partner_mut().filter(|peer| !peer.pulse.links.is_empty()) else {
+            return;
+        };
         match echo {
             Echo::Answers(protocol) => {
                 pulse.answers = Some(protocol);
                 pulse.stop.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
+                if let Some((gap, _)) = pulse.open_gap.take().filter(|(_, until)| now <= *until) {
+                    gaps.note_pulse(gap);
+                }
             }
             Echo::Missing => {
                 let Some(protocol) = pulse.answers.take() else { return };
@@ -85,7 +90,13 @@ impl Cluster {
             || peer.heard.last <= Some(reconnected);
         let bridged = is_line(heard_on) && stop.over.is_none() && peer.is_alive();
         let gave_up = matches!(&message.body, Body::Status { beat: Some(beat), .. } if !beat.claims.iter().any(|c| c.state.is_held()));
-        if gap < deadtime && !gave_up && !isolated && !bridged {
+        if gap >= deadtime || gave_up || isolated || bridged {
+            return;
+        }
+        if stop.over.is_none() && peer.is_alive() {
+            // A machine that wakes answers both at once. If only its daemon is heard, our questions do not reach it.
+            peer.pulse.open_gap = Some((gap, now + stop.protocol.pace().missing_after()));
+        } else {
             peer.gaps.note_pulse(gap);
         }
     }

@@ -173,6 +173,9 @@ pub(crate) struct Pulsing {
     pub(crate) answers: Option<Protocol>,
     /// It stopped after the peer was heard last.
     pub(crate) stop: Option<Stop>,
+    /// A gap that the peer's daemon ended before its pulse did. It is remembered if the pulse is back by that moment.
+    #[serde(default)]
+    pub(crate) open_gap: Option<(Duration, Moment)>,
 }
 
 /// A pulse stopped.
