@@ -9,14 +9,15 @@ architecture=$(dpkg --print-architecture)
 version=$(packaging/version.sh)
 export SYSTOLE_VERSION="$version"
 
+program=$target/stripped/systole
 if [ -n "${SYSTOLE_PROGRAM:-}" ]; then
-    program=$target/stripped/systole
     install -D --strip "$SYSTOLE_PROGRAM" "$program"
     packaging/rust.sh xtask manual "$program"
 else
     # Together, so that they share their libraries.
     packaging/rust.sh build --locked --profile deb --package systole --package systole-manual
-    program=$target/deb/systole
+    # Cargo forgets the profile's `strip` for a package that has settings of its own.
+    install -D --strip "$target/deb/systole" "$program"
     "$target/deb/systole-manual" "$program"
 fi
 packaging/licences.sh
