@@ -7,7 +7,7 @@ mod again;
 
 use again::Found;
 use anyhow::{Context, Result, bail};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
@@ -18,6 +18,8 @@ const LONGEST: [&str; 2] = ["--test", "daemons"];
 /// The number of daemon tests that start at once. The lab admits as many as the processors bear, and tests that measure wait
 /// until the others are done.
 const UNDER_WAY: &str = "32";
+/// No test prints this line.
+const ENDED: &str = "\0ended";
 
 /// How a program ended, and which of its tests failed.
 #[derive(Debug, Default)]
@@ -148,14 +150,26 @@ impl Program {
         } else if real && std::env::var_os("RUST_TEST_THREADS").is_none() {
             command.env("RUST_TEST_THREADS", UNDER_WAY);
         }
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-        let (kept, failed) = child.stdout.take().map(follow).transpose()?.unwrap_or_default();
-        let passed = child.wait()?.success();
+        let (passed, kept, failed) = attend(command)?;
         // In one piece, whatever else is printed meanwhile.
         print!("\n{}{kept}", self.name(root));
         let failed = failed.into_iter().map(|name| Failure { words: words_of(&name, &kept), name }).collect();
         Ok(Ended { passed, failed })
     }
+}
+
+/// Runs a test program to its end. A process that a failed test has left behind may keep the output open for ever, so the end of the
+/// program is marked there.
+fn attend(mut command: Command) -> Result<(bool, String, Vec<String>)> {
+    let (output, mut input) = std::io::pipe()?;
+    let mut child = command.stdin(Stdio::null()).stdout(input.try_clone()?).spawn()?;
+    let ended = std::thread::spawn(move || {
+        let status = child.wait();
+        writeln!(input, "\n{ENDED}").and(status)
+    });
+    let (kept, failed) = follow(output)?;
+    let Ok(status) = ended.join() else { bail!("the thread that waited for it ended") };
+    Ok((status?.success(), kept, failed))
 }
 
 /// What that test said as it failed.
@@ -172,6 +186,9 @@ fn follow(output: impl Read) -> Result<(String, Vec<String>)> {
     for line in BufReader::new(output).split(b'\n') {
         let line = line?;
         let line = String::from_utf8_lossy(&line);
+        if line == ENDED {
+            break;
+        }
         match line.strip_prefix("test ").filter(|rest| !rest.starts_with("result: ")) {
             Some(rest) if rest.contains(" ... ignored") => {}
             Some(rest) => {
@@ -203,6 +220,14 @@ mod tests {
         assert_eq!(program(&line(false, "\"/w/target/debug/c\"")), None);
         assert_eq!(program(&line(true, "null")), None);
         assert_eq!(program("{\"reason\":\"build-finished\",\"success\":true}"), None);
+    }
+
+    #[test]
+    fn a_process_that_was_left_behind_holds_nobody_up() {
+        let mut command = Command::new("sh");
+        // It writes until nobody reads any more.
+        command.args(["-c", "while sleep 1; do echo; done & echo 'failures:'; exit 1"]);
+        assert!(attend(command).is_ok_and(|(passed, kept, _)| !passed && kept.contains("failures:")));
     }
 
     #[test]
