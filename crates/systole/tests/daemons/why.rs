@@ -61,7 +61,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
         assert!(text.out.contains(said), "{said}\n{}", text.out);
     }
     let unknown = pair.beta.systole(&["why", "web"]);
-    assert!(unknown.code() == Some(1) && unknown.err.contains(KEY), "{}", unknown.err);
+    assert!(unknown.code() == Some(1) && unknown.err.contains("the groups are 192.168.1.236"), "{}", unknown.err);
 
     // Hands may die; the story stays.
     let hands = pair.beta.hands();

@@ -13,7 +13,10 @@ const LONG: Duration = Duration::from_secs(60);
 async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
     let question = Question::guessed(at, None);
     let fault = fault(&question, at, DEADLINE, patience).await;
-    fault.map(|why| why.replace(&question.to_string(), "PAGE"))
+    let why = fault?.replace(&question.to_string(), "PAGE");
+    // How many seconds have passed depends on the machine.
+    let Some((before, after)) = why.split_once(" within ") else { return Some(why) };
+    Some(format!("{before} within N{}", after.trim_start_matches(|c: char| c.is_ascii_digit())))
 }
 
 #[tokio::test]
@@ -35,7 +38,7 @@ async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
     // This process runs all the time, for it waits for itself.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let fault = ask(listener.local_addr().unwrap(), DEADLINE * 5).await;
-    assert_eq!(fault.as_deref(), Some("no answer from PAGE within 0 s"));
+    assert_eq!(fault.as_deref(), Some("no answer from PAGE within N s"));
 }
 
 #[tokio::test]
@@ -54,16 +57,16 @@ fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
         let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
                       while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";
-        let mut server = std::process::Command::new("perl").args(["-MIO::Socket::INET", "-e", serves]).spawn().unwrap();
+        let mut perl = tokio::process::Command::new("perl");
+        let mut server = perl.args(["-MIO::Socket::INET", "-e", serves]).kill_on_drop(true).spawn().unwrap();
         until("it listens", || std::net::TcpStream::connect(at).is_ok()).await;
         assert_eq!(ask(at, LONG).await, None);
-        let pid = Pid::from_raw(i32::try_from(server.id()).unwrap()).unwrap();
+        let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
         kill_process(pid, Signal::STOP).unwrap();
         let fault = ask(at, LONG).await;
-        assert_eq!(fault.as_deref(), Some("no answer from PAGE within 0 s, and nothing of it has run meanwhile"));
+        assert_eq!(fault.as_deref(), Some("no answer from PAGE within N s, and nothing of it has run meanwhile"));
         kill_process(pid, Signal::CONT).unwrap();
         assert_eq!(ask(at, LONG).await, None);
-        server.kill().unwrap();
-        server.wait().unwrap();
+        server.kill().await.unwrap();
     });
 }

@@ -62,8 +62,9 @@ impl Throwaway {
             // While the script is still at work its children are others, in the root of this machine.
             let text = std::fs::read_to_string(&children).unwrap_or_default();
             self.systemd = text.trim().parse().unwrap_or_default();
-            let there = |inside: &str| self.path(inside).exists();
-            there("/etc/systemd/system/test.target") && there("/run/dbus/system_bus_socket")
+            // The socket is there a moment before anybody listens on it.
+            let listens = || std::os::unix::net::UnixStream::connect(self.path("/run/dbus/system_bus_socket")).is_ok();
+            self.path("/etc/systemd/system/test.target").exists() && listens()
         });
         assert!(booted, "the throw-away systemd has no bus");
     }
