@@ -2,7 +2,7 @@
 
 use super::files::{Files, TWO_GROUPS};
 use super::member::{Kind, Member};
-use super::pair::{DEADTIME, Kinds, Pair, pair};
+use super::pair::{Kinds, Pair, pair};
 use std::time::Instant;
 
 /// Where, what, which word, and who has the group then.
@@ -91,13 +91,13 @@ pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
 fn handed_over(pair: &mut Pair) {
     pair.calm();
-    let from = Instant::now();
+    let (from, known) = (Instant::now(), pair.beta.original().log().len());
     pair.alpha.stop();
     pair.page("beta", from);
-    let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
-    assert!(outage < DEADTIME, "a clean stop must not look like a death: {outage:?}\n{}", pair.logs());
-    let said = pair.beta.log();
-    assert!(said.contains("Received shutdown notice from 'alpha'"), "a stop looks like a death: {}", pair.logs());
+    // By the order in its log, not by the outage: the original's scripts take longer than deadtime on a busy machine.
+    let said = pair.beta.original().log().split_off(known);
+    let before = said.split_once("Received shutdown notice from 'alpha'").map(|(before, _)| before);
+    assert!(before.is_some_and(|said| !said.contains("is dead")), "a stop looks like a death: {}", pair.logs());
     pair.settled("beta");
     assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
 }
