@@ -4,14 +4,15 @@
 //! | bytes | |
 //! | --- | --- |
 //! | 1 | version `0xa0`, plus the number of the key |
-//! | 4 | sender: a hash of its name |
+//! | 4 | sender: FNV-1a of its name in lower case |
 //! | 8 | life: drawn at each start |
-//! | 5 | number of the frame in that life |
+//! | 5 | number of the frame in that life; from 2^39 on for last words |
 //! | any | content, encrypted |
 //! | 16 | tag over all of it |
 //!
-//! The key is derived from sender and life, and the number is the nonce. So no nonce comes twice under a key, whatever happens to
-//! disks and clocks. A serial link carries the same bytes in base64, as one line between the markers of the text form.
+//! Numbers are big-endian, and the header is the associated data. The key is the HMAC-SHA256 of `systole seal 1 `, sender and life,
+//! under the digits of authkeys in lower case. The number is the nonce, so none comes twice under a key, whatever happens to disks
+//! and clocks. A serial link carries `=` and the same bytes in unpadded base64, as one line between the markers of the text form.
 
 pub(crate) mod content;
 

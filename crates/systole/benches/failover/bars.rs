@@ -57,7 +57,8 @@ pub const BARS: &[Bar] = &[
         "s",
     ),
     each("the same without one: never above deadtime + 0.3 s", (Systole, Tutorial, "power-cut", "outage_s"), 10.3, "s"),
-    bar("power cut, fastest, warm", (SystoleWarm, Fast, "power-cut-fastest", "outage_s"), 0.020, "s"),
+    bar("power cut, fastest, warm", (SystoleWarm, Fast, "power-cut-fastest", "outage_s"), 0.020, "s")
+        .because(": deadtime alone is 0.015 s, and the client asks every 2 ms"),
     bar("power cut, fast, cold Apache", (Systole, Fast, "power-cut", "outage_s"), 0.10, "s"),
     bar("RJ45 pulled, serial alive, tutorial", (Systole, Tutorial, "cable", "outage_s"), 0.2, "s"),
     bar("RJ45 pulled, Ethernet alone, tutorial: as power cut", (Systole, Tutorial, "cable-one", "outage_s"), 10.3, "s"),
@@ -84,13 +85,15 @@ pub const BARS: &[Bar] = &[
     each("busy, and 20 % loss: moves", (Systole, Fast, "load-loss", "moves"), 0.0, "moves"),
     each("one-way loss: two holders", (Systole, Default, "one-way", "two_s"), 0.0, "s"),
     bar("memory, idle", (Systole, Tutorial, "idle", "memory_mib"), 4.5, "MiB")
-        .because(": 1.2 MiB are its own, the rest is the program file, mapped in pieces of 64 KiB"),
+        .because(": most of it is the program file, which the kernel maps in large pieces"),
     bar("processes, idle", (Systole, Tutorial, "idle", "processes"), 2.0, "processes"),
     bar("processor, idle, tutorial", (Systole, Tutorial, "idle", "cpu_percent"), 0.03, "%")
         .because(": `make bench` has 0.019 % on a machine with less to do"),
-    bar("processor, idle, fast", (Systole, Fast, "idle", "cpu_percent"), 1.5, "%"),
+    bar("processor, idle, fast", (Systole, Fast, "idle", "cpu_percent"), 1.5, "%")
+        .because(": half of it is the kernel's, for sending on two links and waking, and no function stands out"),
     bar("bytes on Ethernet, idle, fast", (Systole, Fast, "idle", "bytes_per_s"), 8750.0, "bytes/s"),
-    bar("processor in a flood", (Systole, Fast, "flood", "cpu_percent"), 5.0, "%"),
+    bar("processor in a flood", (Systole, Fast, "flood", "cpu_percent"), 5.0, "%")
+        .because(": each frame costs a system call, a derived key and a tag"),
     bar("log in a flood", (Systole, Fast, "flood", "log_bytes_per_min"), 10_000.0, "bytes/min"),
 ];
 
