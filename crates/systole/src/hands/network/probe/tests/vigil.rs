@@ -50,9 +50,11 @@ impl Machine {
 }
 
 /// The second machine, which begins when it has heard `heard` questions for one address, and takes nothing before it is told to.
+/// It says on `asked` when it listens, and when it has asked.
 fn second(groups: u8, heard: usize, network: &std::fs::File, asked: &Sender<()>, go: &Receiver<()>) -> usize {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
     let wire = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+    asked.send(()).unwrap();
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let (mut machine, mut questions) = (Machine::new(groups, "right"), 0);
         let first = machine.groups[0][0].ip;
@@ -81,6 +83,8 @@ fn taken(groups: u8, heard: usize, first: bool) -> [usize; 2] {
         let network = std::fs::File::open(format!("/proc/{}/ns/net", other.0.id())).unwrap();
         let ((tell_asked, asked), (go, begins)) = (channel(), channel());
         let later = std::thread::spawn(move || second(groups, heard, &network, &tell_asked, &begins));
+        // Otherwise a busy machine lets it miss the questions that it waits for.
+        asked.recv().unwrap();
         let mut machine = Machine::new(groups, "left");
         machine.asks().await;
         tokio::task::spawn_blocking(move || asked.recv().unwrap()).await.unwrap();
