@@ -69,7 +69,9 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     pair.alpha.start();
     says(&pair, &pair.alpha, "unless beta is heard");
     let refused = pair.alpha.systole(&["takeover", "--now"]);
-    assert!(refused.code() == Some(1) && refused.err.contains("address"), "{refused:?}");
+    // Which sentence it is depends on whether the wire had answered before the command came.
+    let causes = ["another machine has its address", "answers for 192.168.1.236"];
+    assert!(refused.code() == Some(1) && causes.iter().any(|cause| refused.err.contains(cause)), "{refused:?}");
     pair.undisturbed("beta", from);
 }
 
