@@ -155,6 +155,7 @@ uninstall: ## what make install brought; the node hands over first, your files s
 
 setup-test:
 	packaging/setup-test.sh
+	packaging/moto.sh
 
 setup-%:
 	packaging/setup-test.sh $*

@@ -13,9 +13,11 @@ case "${1:-}" in
     packages="$packages caddy fonts-roboto-unhinted nginx"
     # Services that sites bring, and what they are watched by.
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
+    # Witnesses: a folder behind SSH, and what packaging/moto.sh needs.
+    packages="$packages openssh-client openssh-server python3-venv"
     ;;
 demo) packages="$packages nftables" ;;
-failover) packages="$packages corosync heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
+failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
 fuzz) packages=g++ ;; # libFuzzer comes as C++
 deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
 release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
@@ -66,8 +68,8 @@ put_back() {
 # for good. A service that was here before is not touched.
 is_here() { [ -e "/lib/systemd/system/$1.service" ]; }
 new=
-for service in apache2 caddy corosync etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \
-    nginx redis-server; do
+for service in apache2 caddy corosync corosync-qdevice corosync-qnetd etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \
+    nginx redis-server ssh; do
     is_here "$service" || new="$new $service"
 done
 stay_off() {

@@ -39,6 +39,9 @@ pub struct Configuration {
     /// `#@ expire`: the kernel takes addresses away that heart does not refresh.
     #[serde(default = "yes")]
     pub expire: bool,
+    /// `#@ witness`; that of a machine has its port.
+    #[serde(default)]
+    pub witness: Option<crate::extension::witness::Witness>,
     /// `#@ web`: where the page for browsers is served; each node has those addresses that are its own.
     #[serde(default)]
     pub web: Vec<SocketAddr>,

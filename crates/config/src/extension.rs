@@ -6,6 +6,7 @@ pub mod notify;
 mod services;
 pub mod table;
 pub mod web;
+pub mod witness;
 
 pub(crate) use services::{About, Usual};
 
@@ -32,6 +33,8 @@ pub(crate) enum GroupWord {
     Warm(Spanned<bool>),
     /// `follow=http://127.0.0.1:8008/primary`: the group above runs where that says yes.
     Follow(Spanned<Check>),
+    /// `nodes=a,b,c`: where the group above may run, best first.
+    Nodes(Spanned<String>),
     /// `RESOURCE: monitor=15s ...`: for one resource of it.
     About(Box<About>),
 }
@@ -55,6 +58,8 @@ pub(crate) enum HaCfWord {
     Web(Vec<SocketAddr>),
     /// `notify RECEIVER...`: who is told when something happens.
     Notify(Vec<notify::Receiver>),
+    /// `witness NAME|FOLDER`: the third voice of a pair.
+    Witness(Spanned<witness::Witness>),
     /// `monitor`, `timeout`, `retries`, `stop-fail`: for all services.
     Services(Box<Usual>),
 }
@@ -62,6 +67,7 @@ pub(crate) enum HaCfWord {
 const PING: &str = "ping";
 const WEB: &str = "web";
 const NOTIFY: &str = "notify";
+const WITNESS: &str = "witness";
 const PROFILE: &str = "profile";
 const FASTDEAD: &str = "fastdead";
 const FASTDEAD_MIN: Duration = Duration::from_millis(50);
@@ -90,6 +96,7 @@ pub(crate) fn ha_cf(page: Page<'_>, at: usize, rest: &[u8], found: &mut Vec<Diag
     };
     match known.name {
         WEB => return web::ha_cf(page, values, found).map(HaCfWord::Web),
+        WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfWord::Witness),
         NOTIFY => return notify::ha_cf(page, word, values, found).map(HaCfWord::Notify),
         _ => {}
     }
@@ -252,6 +259,7 @@ fn of_group(word: &Word) -> Option<Result<GroupWord, watching::Bad>> {
         "retries" => watching::retries(value).map(GroupWord::Retries),
         "warm" => watching::warm(value).map(|value| GroupWord::Warm(Spanned { value, span })),
         "follow" => watching::follow(value).map(|value| GroupWord::Follow(Spanned { value, span })),
+        "nodes" => Ok(GroupWord::Nodes(Spanned { value: value.to_owned(), span })),
         _ => return None,
     })
 }

@@ -5,6 +5,7 @@ mod boot;
 mod deaf;
 mod follow;
 mod once;
+pub(crate) mod order;
 mod twice;
 mod unit;
 mod warm;
@@ -120,8 +121,7 @@ impl Maker<'_> {
         let retries = retries.unwrap_or_default();
         let warm = warm::check(self.page, entry, &resources, self.found);
         self.follow(entry, &resources);
-        let mut order = vec![entry.home.clone()];
-        order.extend(nodes.iter().filter(|n| **n != entry.home).cloned());
+        let order = self.order(entry, nodes);
         let words: Vec<&str> = entry.words.iter().map(|w| w.value.as_str()).collect();
         let line = format!("{} {}", entry.home, words.join(" "));
         self.name(entry);

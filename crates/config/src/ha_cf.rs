@@ -10,6 +10,7 @@ use crate::configuration::{Logging, Medium, PingNode, Realtime};
 use crate::diagnostic::{Diagnostic, Page, Severity, too_many};
 use crate::directives::{DIRECTIVES, Directive, Effect, Form, directive};
 use crate::extension::notify::Receiver;
+use crate::extension::witness::Witness;
 use crate::extension::{self, HaCfWord, Usual};
 use crate::profile::Profile;
 use crate::suggest::{meant, nearest};
@@ -49,6 +50,10 @@ pub(crate) struct HaCf {
     pub profile: Option<Spanned<Profile>>,
     /// `#@ fastdead`.
     pub fastdead: FastDead,
+    /// `#@ witness`.
+    pub witness: Option<Spanned<Witness>>,
+    /// The `udpport` in force.
+    pub port: u16,
     /// `#@ web` and `#@ notify`, of all their lines.
     pub web: Vec<SocketAddr>,
     pub notify: Vec<Receiver>,
@@ -74,12 +79,14 @@ pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagn
         outside: true,
         profile: None,
         fastdead: FastDead::Auto,
+        witness: None,
+        port: 694,
         web: Vec::new(),
         notify: Vec::new(),
         services: Usual::default(),
     };
     let given = BTreeMap::new();
-    let mut parser = Parser { page, around, found, file, given, port: 694, baud: 19200 };
+    let mut parser = Parser { page, around, found, file, given, baud: 19200 };
     let mut after_comment = false;
     for line in lines(page.text) {
         if too_many(page, parser.found) {
@@ -99,7 +106,6 @@ struct Parser<'a> {
     file: HaCf,
     /// Where each directive was seen last.
     given: BTreeMap<&'static str, Range<usize>>,
-    port: u16,
     baud: u32,
 }
 
@@ -113,6 +119,7 @@ impl Parser<'_> {
                 Some(HaCfWord::Profile(profile)) => self.file.profile = Some(profile),
                 Some(HaCfWord::FastDead(fastdead)) => self.file.fastdead = fastdead,
                 Some(HaCfWord::PingGateway(word)) => self.ping_gateway(&word),
+                Some(HaCfWord::Witness(witness)) => self.witness(witness),
                 Some(HaCfWord::Web(none)) if none.is_empty() => self.file.web.clear(),
                 Some(HaCfWord::Web(places)) => self.file.web.extend(places),
                 Some(HaCfWord::Notify(receivers)) => self.file.notify.extend(receivers),
@@ -145,6 +152,14 @@ impl Parser<'_> {
             }
             self.directive(directive, first, values);
         }
+    }
+
+    fn witness(&mut self, witness: Spanned<Witness>) {
+        if self.file.witness.as_ref().is_some_and(|first| first.value != witness.value) {
+            let diagnostic = self.page.at(Severity::Error, "bad-witness", &witness.span, "a pair has one witness");
+            self.found.push(diagnostic.label("with two, each node could win one of them"));
+        }
+        self.file.witness = Some(witness);
     }
 
     /// Line ends that are missing.

@@ -34,6 +34,8 @@ pub(crate) struct Entry {
     pub warm: Option<Spanned<bool>>,
     /// `#@ follow=`.
     pub follow: Option<Spanned<Check>>,
+    /// `#@ nodes=`, as written.
+    pub nodes: Option<Spanned<String>>,
     /// `#@ RESOURCE: ...`.
     pub about: Vec<About>,
     /// Offset behind its last word.
@@ -43,13 +45,14 @@ pub(crate) struct Entry {
 impl Entry {
     fn new(home: NodeName, home_span: Range<usize>, words: Vec<Spanned<String>>, end: usize) -> Entry {
         let (name, retries, warm, follow, about) = (None, None, None, None, Vec::new());
-        Entry { home, home_span, words, name, retries, warm, follow, about, end }
+        Entry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
     }
 
     /// It is one line of the file, and no `#@` line speaks of it.
     pub fn is_alone(&self, page: Page<'_>) -> bool {
         let text = page.text.get(self.home_span.start..self.end).unwrap_or_default();
         let said = self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
+        let said = said || self.nodes.is_some();
         !said && self.about.is_empty() && !text.contains(&b'\n')
     }
 }
@@ -172,6 +175,7 @@ impl Parser<'_> {
                 GroupWord::Retries(retries) => entry.retries = Some(retries),
                 GroupWord::Warm(warm) => entry.warm = Some(warm),
                 GroupWord::Follow(follow) => entry.follow = Some(follow),
+                GroupWord::Nodes(nodes) => entry.nodes = Some(nodes),
                 GroupWord::About(about) => entry.about.push(*about),
             }
         }

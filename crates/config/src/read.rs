@@ -4,11 +4,12 @@
 use crate::authkeys::{self, AuthKeys};
 use crate::configuration::{Configuration, PingNode};
 use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
+use crate::extension::witness::Witness;
 use crate::groups::{self, Groups};
 use crate::ha_cf::{self, HaCf};
-use crate::sources::{SourceFile, Sources, Unreadable, Why};
+use crate::sources::{SourceFile, Sources, path_of, plain};
 use crate::surroundings::Surroundings;
-use crate::{directory, fix, haresources, line, moving, nodes, profile, text, timing, typed};
+use crate::{directory, fix, haresources, line, moving, nodes, profile, text, third, timing, typed};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -47,9 +48,9 @@ pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option
 /// Reads all three files. Pure: the same files in the same surroundings give the same reading.
 pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
     let mut found = Vec::new();
-    let ha_cf = file(&sources.ha_cf, FileKind::HaCf, &mut found);
-    let haresources = file(&sources.haresources, FileKind::Haresources, &mut found);
-    let authkeys = file(&sources.authkeys, FileKind::Authkeys, &mut found);
+    let ha_cf = plain(&sources.ha_cf, FileKind::HaCf, &mut found);
+    let haresources = plain(&sources.haresources, FileKind::Haresources, &mut found);
+    let authkeys = plain(&sources.authkeys, FileKind::Authkeys, &mut found);
     // An address that this machine has for a while is none of its own, and the same file means the same on both.
     let moving = haresources.as_ref().map(|file| haresources::addresses(&file.text)).unwrap_or_default();
     let around = &Surroundings { interfaces: around.hiding(|own| moving.contains(&own)), ..around.clone() };
@@ -125,11 +126,6 @@ fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>)
         let message = format!("more than {NODES_MAX} nodes");
         found.push(page.at(Severity::Error, "too-many-nodes", &extra.span, message).label("this is one too many"));
     }
-    if let [_, _, third, ..] = &file.nodes[..] {
-        let message = "the cluster has more than two nodes: nobody takes over from one that falls silent";
-        let diagnostic = page.at(Severity::Warning, "more-than-two-nodes", &third.span, message).label("one too many");
-        found.push(diagnostic.note("services move when somebody asks for it, or when a node ends in good order"));
-    }
     if let [only] = &file.nodes[..] {
         let message = "the cluster has one node: nothing can take over from it";
         found.push(page.at(Severity::Warning, "one-node", &only.span, message).label("name the other one too"));
@@ -152,6 +148,7 @@ fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>)
     if let Some(timing) = &timing {
         profile::check(page, &file, timing, around, found);
     }
+    third::check(page, &file, timing.as_ref(), found);
     let deadping = timing.map(|timing| timing::deadping(page, &file, &timing, found)).unwrap_or_default();
     Head { file, nodes, me, timing, deadping }
 }
@@ -180,42 +177,6 @@ fn writable(page: Page<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
     }
 }
 
-/// The file in its plain form; why there is none is told.
-fn file(source: &Result<SourceFile, Unreadable>, kind: FileKind, found: &mut Vec<Diagnostic>) -> Option<SourceFile> {
-    let Unreadable { path, why } = match source {
-        Ok(file) => return text::plain(file, kind, found),
-        Err(unreadable) => unreadable,
-    };
-    let (code, what) = match why {
-        Why::Absent => ("file-missing", "is missing"),
-        _ => ("file-unreadable", "cannot be read"),
-    };
-    let message = format!("{} {what}: {why}", path.display());
-    let diagnostic = Diagnostic::of_file(Severity::Error, code, kind, path, message);
-    found.push(match (why, kind) {
-        (Why::Absent, FileKind::HaCf) => {
-            diagnostic.note("it names the nodes, the links and the times; the directory is chosen with --config-dir")
-        }
-        (Why::Absent, FileKind::Haresources) => diagnostic
-            .note("it says which node runs what, the same on all nodes")
-            .suggest("NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"),
-        (Why::Absent, FileKind::Authkeys) => diagnostic
-            .note("it holds the key, the same on all nodes, and only root may read it (chmod 600)")
-            .note(authkeys::MAKE_KEY)
-            .suggest("auth 1\n1 sealed KEY"),
-        (Why::Denied, _) => diagnostic.note("run this as root"),
-        _ => diagnostic,
-    });
-    None
-}
-
-fn path_of(source: &Result<SourceFile, Unreadable>) -> &Path {
-    match source {
-        Ok(file) => &file.path,
-        Err(unreadable) => &unreadable.path,
-    }
-}
-
 fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
     let Head { file, nodes, me, timing, deadping } = head;
     let probing = |g: &mut GroupSettings| {
@@ -231,7 +192,12 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
     let (me, timing) = (me?, timing?);
     let failback = file.failback.unwrap_or(Failback::Legacy);
     let pings: Vec<PingNode> = file.pings.into_iter().map(|p| p.value).collect();
-    let digest = digest(&nodes, &groups, &timing, failback, &pings);
+    let witness = file.witness.map(|witness| match witness.value {
+        Witness::Machine { name, host, port } => Witness::Machine { name, host, port: port.or(Some(file.port)) },
+        folder @ Witness::Folder(_) => folder,
+    });
+    let third = third::of(witness.as_ref(), &nodes, &timing);
+    let digest = digest(&nodes, &groups, &timing, failback, &pings, witness.as_ref());
     // Each node may be as patient as it likes: that is no difference of the files that matters to the other.
     let timing = timing.with_fastdead(file.fastdead);
     let media: Vec<_> = file.media.into_iter().map(|m| m.value).collect();
@@ -247,6 +213,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         outside: file.outside,
         pulse: true,
         deadping,
+        third,
         digest,
     };
     Some(Configuration {
@@ -262,6 +229,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         protection: None,
         profile: file.profile.map(|p| p.value),
         expire: file.expire,
+        witness,
         web: file.web,
         notify: file.notify,
         watching: file.services.watching,
@@ -269,7 +237,14 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
 }
 
 /// FNV-1a over what must be equal on all nodes; names of this machine and its media are not in it.
-fn digest(nodes: &[NodeName], groups: &Groups, timing: &Timing, failback: Failback, pings: &[PingNode]) -> u32 {
+fn digest(
+    nodes: &[NodeName],
+    groups: &Groups,
+    timing: &Timing,
+    failback: Failback,
+    pings: &[PingNode],
+    witness: Option<&Witness>,
+) -> u32 {
     let mut text = String::new();
     for node in nodes {
         text.push_str(&format!("node {node}\n"));
@@ -300,6 +275,12 @@ fn digest(nodes: &[NodeName], groups: &Groups, timing: &Timing, failback: Failba
     names.sort();
     for name in names {
         text.push_str(&format!("\nping {name}"));
+    }
+    text.extend(witness.map(|witness| format!("\n{}", witness.voice(timing.deadtime()))));
+    for group in
+        groups.core.iter().filter(|g| g.home().is_some_and(|home| g.nodes != groups::order::usual(home, nodes)))
+    {
+        text.extend(group.nodes.iter().map(|node| format!("\nnodes {} {node}", group.key)));
     }
     GroupId::of_key(&text).0
 }

@@ -1,8 +1,10 @@
 //! The three files as they were found. Their text is wiped on drop, since one of them holds keys.
 //! Not here: who reads them from disk (the program does).
 
+use crate::diagnostic::{Diagnostic, FileKind, Severity};
+use crate::{authkeys, text};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// No file is longer: the largest real haresources has a thousand lines.
@@ -53,4 +55,44 @@ pub struct Sources {
     pub ha_cf: Result<SourceFile, Unreadable>,
     pub haresources: Result<SourceFile, Unreadable>,
     pub authkeys: Result<SourceFile, Unreadable>,
+}
+
+/// The file in its plain form; why there is none is told.
+pub(crate) fn plain(
+    source: &Result<SourceFile, Unreadable>,
+    kind: FileKind,
+    found: &mut Vec<Diagnostic>,
+) -> Option<SourceFile> {
+    let Unreadable { path, why } = match source {
+        Ok(file) => return text::plain(file, kind, found),
+        Err(unreadable) => unreadable,
+    };
+    let (code, what) = match why {
+        Why::Absent => ("file-missing", "is missing"),
+        _ => ("file-unreadable", "cannot be read"),
+    };
+    let message = format!("{} {what}: {why}", path.display());
+    let diagnostic = Diagnostic::of_file(Severity::Error, code, kind, path, message);
+    found.push(match (why, kind) {
+        (Why::Absent, FileKind::HaCf) => {
+            diagnostic.note("it names the nodes, the links and the times; the directory is chosen with --config-dir")
+        }
+        (Why::Absent, FileKind::Haresources) => diagnostic
+            .note("it says which node runs what, the same on all nodes")
+            .suggest("NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"),
+        (Why::Absent, FileKind::Authkeys) => diagnostic
+            .note("it holds the key, the same on all nodes, and only root may read it (chmod 600)")
+            .note(authkeys::MAKE_KEY)
+            .suggest("auth 1\n1 sealed KEY"),
+        (Why::Denied, _) => diagnostic.note("run this as root"),
+        _ => diagnostic,
+    });
+    None
+}
+
+pub(crate) fn path_of(source: &Result<SourceFile, Unreadable>) -> &Path {
+    match source {
+        Ok(file) => &file.path,
+        Err(unreadable) => &unreadable.path,
+    }
 }

@@ -79,11 +79,14 @@ impl Sources {
 
 /// The first line of a small file such as nodeinfo, however it was saved; nothing when that is empty.
 pub fn first_line(bytes: &[u8]) -> Option<String> {
+    Some(plain_text(bytes)?.lines().next()?.trim().to_owned()).filter(|line| !line.is_empty())
+}
+
+/// A small file beside the three, in whatever encoding and with whatever line ends it was saved.
+pub fn plain_text(bytes: &[u8]) -> Option<String> {
     let mut text = decoded(bytes, FileKind::HaCf).ok()?;
     returns(&mut text, FileKind::HaCf);
-    let text = spaced(&text, FileKind::HaCf).unwrap_or(text);
-    let line = String::from_utf8_lossy(text.split(|byte| *byte == b'\n').next()?).trim().to_owned();
-    Some(line).filter(|line| !line.is_empty())
+    Some(String::from_utf8_lossy(&spaced(&text, FileKind::HaCf).unwrap_or(text)).into_owned())
 }
 
 /// `Err`: what it is instead, as the rest of a sentence.

@@ -4,12 +4,17 @@
 //! Claims carry state, never events: a lost beat delays, it cannot confuse.
 
 use crate::names::{Generation, GroupId, NodeName, Sequence};
+use crate::vote::Vote;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The version of the beat's meaning that this code speaks. A peer with a higher one is still understood
 /// as far as these fields go.
-pub const BEAT_VERSION: u16 = 4;
+pub const BEAT_VERSION: u16 = 5;
+/// The version of a beat with a vote.
+pub const BEAT_WITH_VOTE: u16 = 5;
+/// The version of a beat that speaks of neighbours or of maintenance, and has no vote.
+pub const BEAT_WITH_OUTLOOK: u16 = 4;
 /// The version of a beat that speaks of a restart, and neither of anybody outside the cluster nor of maintenance.
 pub const BEAT_WITH_RESTART: u16 = 3;
 /// The version of a beat that speaks of ping nodes and of no restart.
@@ -50,6 +55,9 @@ pub struct Beat {
     /// Which groups are left alone for maintenance, and for how long. Version 4.
     #[serde(default)]
     pub maintenance: Option<Pause>,
+    /// Where there is a third voice. Version 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vote: Option<Vote>,
     /// Every other node that the sender hears now.
     pub hears: Vec<Hears>,
     /// One claim per group of the sender's haresources.

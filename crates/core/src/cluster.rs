@@ -17,6 +17,7 @@ use crate::question::Reply;
 use crate::settings::Settings;
 use crate::table::Table;
 use crate::time::Moment;
+use crate::voices::Voices;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub struct Cluster {
     pub(crate) asks: Asks,
     #[serde(default)]
     pub(crate) maintenance: Maintenance,
+    #[serde(default)]
+    pub(crate) voices: Voices,
     pub(crate) outbox: Outbox,
 }
 
@@ -52,6 +55,7 @@ impl Cluster {
         let clock = Clock::starting(now);
         clock.ring();
         Cluster {
+            voices: Voices::remembered(identity.agreed),
             life: OwnLife::starting(identity, now),
             clock,
             voice: Voice::starting(before_first, now),
@@ -102,7 +106,9 @@ impl Cluster {
             Input::Reply(Reply::Probed { group, wire }) => self.probed(group, wire),
             Input::Reply(Reply::Examined { node, pulse }) => self.examined(&node, pulse),
             Input::Reply(Reply::Outside { interface, hosts }) => self.seen_outside(interface, hosts),
-            Input::Reply(Reply::Pulse { echo }) => self.heard_pulse(echo),
+            Input::Reply(Reply::Pulse { echo, node }) => self.heard_pulse(node.as_ref(), echo),
+            Input::Reply(Reply::Folder { answer }) => self.heard_folder(answer),
+            Input::RuleWritten { agreed } => self.rule_written(agreed),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::Paused { pause } => self.weigh_pause(pause),
             Input::Lapsed => self.lapsed(),
@@ -121,6 +127,7 @@ impl Cluster {
         self.note_refused();
         self.know_own_state();
         self.settle_maintenance();
+        self.settle_voices();
         self.settle_old();
         self.settle_groups();
         if self.old_peer().is_some() {
@@ -136,6 +143,7 @@ impl Cluster {
             // What was refused to the operator is not asked of anybody in the next beat either.
             self.settle_groups();
         }
+        self.ask_voices();
         self.settle_restart();
         self.settle_halt();
         self.farewell();

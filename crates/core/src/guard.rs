@@ -3,7 +3,7 @@
 //! none of it. Not here: decisions; it can hold back a start or a message and tell of it, no more.
 
 mod said;
-mod witness;
+mod speaker;
 mod word;
 
 use crate::beat::ClaimState;
@@ -21,8 +21,8 @@ use crate::timing::Timing;
 use crate::told::Told;
 use said::Said;
 use serde::{Deserialize, Serialize};
+use speaker::Speaker;
 use std::time::Duration;
-use witness::Witness;
 
 /// A broken assertion, in a sentence for people.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,13 +57,13 @@ struct Hold {
 pub(crate) struct Guard {
     me: NodeName,
     timing: Timing,
-    /// No pair: only deadtime counts.
+    /// Neither a pair nor a third voice: only deadtime counts.
     #[serde(default)]
     several: bool,
     /// Two nodes, so that what a Heartbeat says of its halves has a meaning.
     judges_halves: bool,
     groups: Vec<Hold>,
-    peers: Vec<Witness>,
+    peers: Vec<Speaker>,
     said: Said,
     /// The peer whose message, the input at hand, must change nothing.
     repeated: Option<usize>,
@@ -92,10 +92,10 @@ impl Guard {
         Guard {
             me: settings.me.clone(),
             timing: settings.timing,
-            several: !settings.is_pair(),
+            several: !settings.is_pair() && settings.third.is_none(),
             judges_halves: settings.is_pair() && settings.failback != Failback::Legacy,
             groups: settings.groups.iter().map(hold).collect(),
-            peers: others.map(|n| Witness::new(n.clone(), floor(n).unwrap_or_default())).collect(),
+            peers: others.map(|n| Speaker::new(n.clone(), floor(n).unwrap_or_default())).collect(),
             said: Said::default(),
             repeated: None,
             told: Told::default(),

@@ -9,6 +9,7 @@ use crate::names::{GroupId, LinkName, NodeName};
 use crate::outside::{Lead, Power};
 use crate::question::Reply;
 use crate::status::Status;
+use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
 
 /// One thing that happened. Can be written as one JSON line.
@@ -43,6 +44,8 @@ pub enum Input {
     Gaps { node: NodeName, observed: Observed },
     /// What hands has on disk of a maintenance, from before this life.
     Paused { pause: Pause },
+    /// What [`Output::RememberRule`](crate::Output::RememberRule) said is on disk.
+    RuleWritten { agreed: Agreed },
     /// A resource of a group that runs here has failed, by kernel event or by a check; `why` names it. Hands watches the
     /// group no more until it was started again. Of a group that does not run here: one of its warm services, or something
     /// of it comes back here again and again.
@@ -100,7 +103,8 @@ pub enum Ask {
     Standby { which: Which },
     /// Take these groups from the other side (`hb_takeover`).
     Takeover { which: Which },
-    /// Take all groups, and do not wait initdead for a node that was never heard: the operator knows that it is off.
+    /// Take all groups, and do not wait initdead for a node that was never heard, nor for a third voice that is
+    /// gone: the operator knows that the node is off.
     TakeoverNow,
     /// Move one group, named by its key, to a node.
     Move { group: String, node: NodeName },

@@ -213,7 +213,7 @@ fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
     if group.here() != ClaimState::Want {
         return Some(Wait::Retry { left_ms: left_ms(cluster.tried_again_at(index)?)? });
     }
-    let peer = cluster.partner()?;
+    let peer = cluster.judged().find(|peer| !peer.is_alive())?;
     let verdict = match peer.presence {
         _ if peer.is_blocked(group.settings.id) => return None,
         Presence::NeverHeard => peer.heard.silence.reaches(peer.first_patience(cluster.settings.timing)),

@@ -9,6 +9,7 @@ use crate::message::{Hold, Message, NodeState};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::question::{Question, Wire};
 use crate::time::Moment;
+use crate::vote::{Agreed, Rule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -42,6 +43,11 @@ pub enum Output {
     ///
     /// [`Input::Paused`]: crate::Input::Paused
     RememberPause { pause: Pause },
+    /// Keep this on disk, and say [`Input::RuleWritten`](crate::Input::RuleWritten) when it is there.
+    RememberRule { agreed: Agreed },
+    /// Take the addresses of these groups off, and leave the rest running. Those that were named before, and are still held, come
+    /// back.
+    Withhold { groups: Vec<GroupId> },
     /// Everything is released and said; the process may end.
     Exit,
     /// The process may end and leaves everything running for the next one: the addresses of what it is entitled to stay for
@@ -238,6 +244,15 @@ pub enum Event {
         why: String,
         /// Another node tells people of it.
         elsewhere: bool,
+    },
+    /// The third voice counts from now on, or no longer.
+    Rule {
+        rule: Rule,
+        why: String,
+    },
+    /// No other voice answers, so the addresses are off; `over`: one has answered, and they are back.
+    StandsBack {
+        over: bool,
     },
     /// Shutdown asked for, and done.
     ShutdownBegun,

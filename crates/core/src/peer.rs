@@ -131,6 +131,10 @@ impl Peer {
         matches!(self.presence, Presence::Alive { .. })
     }
 
+    pub(crate) fn alive_since(&self) -> Option<Moment> {
+        if let Presence::Alive { since } = self.presence { Some(since) } else { None }
+    }
+
     /// Dead by that verdict, and not heard since.
     pub(crate) fn is_dead_by(&self, verdict: Verdict) -> bool {
         matches!(self.presence, Presence::Dead(Silent { limit, .. }) if limit == Some(verdict))

@@ -3,6 +3,7 @@
 
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::pulse::Echo;
+use crate::vote::Newest;
 use serde::{Deserialize, Serialize};
 
 /// A question to other machines. Each has its [`Reply`].
@@ -16,15 +17,54 @@ pub enum Question {
     LookOutside { interfaces: Vec<String> },
     /// Does the kernel of this node answer on these links? Asked until the next such question. Only changes are replied.
     Pulse { node: NodeName, links: Vec<LinkName> },
+    /// Which is the newest number in the folder, after trying to create that one? Without one, whether the folder takes any.
+    Folder { create: Option<Creation> },
 }
 
 /// What came of a [`Question`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    Probed { group: GroupId, wire: Wire },
-    Examined { node: NodeName, pulse: Pulse },
-    Outside { interface: String, hosts: Vec<Outsider> },
-    Pulse { echo: Echo },
+    Probed {
+        group: GroupId,
+        wire: Wire,
+    },
+    Examined {
+        node: NodeName,
+        pulse: Pulse,
+    },
+    Outside {
+        interface: String,
+        hosts: Vec<Outsider>,
+    },
+    Pulse {
+        echo: Echo,
+        /// Nothing in recordings of versions that took the partner's only.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        node: Option<NodeName>,
+    },
+    /// An error is for people.
+    Folder {
+        answer: Result<(Newest, Made), String>,
+    },
+}
+
+/// A number for the folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Creation {
+    pub number: u64,
+    /// It counts the other node out.
+    pub out: bool,
+}
+
+/// Who made the newest number in a folder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Made {
+    /// This very question: its drawn word stands inside.
+    AsAsked,
+    /// The other node, to count this one out. Or it is still empty, and may be that.
+    Against,
+    Otherwise,
 }
 
 /// Whether the wire is asked before a group is taken because of silence.

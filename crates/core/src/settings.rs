@@ -4,6 +4,7 @@
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::question::Probing;
 use crate::timing::Timing;
+use crate::vote::Third;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ pub struct Settings {
     pub pulse: bool,
     /// `deadping`: one that has not answered for this long is dead.
     pub deadping: Duration,
+    /// Nothing in a pair without a witness, among more than three nodes, and in recordings of versions that had none.
+    #[serde(default)]
+    pub third: Option<Third>,
     /// Digest of everything that must be equal on all nodes.
     pub digest: u32,
 }

@@ -12,8 +12,10 @@ use systole_core::{Body, Output, Sequence};
 pub(super) type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// Reasons as released versions worded them, and as they are today. Everything else of a reason is compared to the letter.
-const REWORDED: [(&str, &str); 1] =
-    [("then restart the one that was changed", "then `systole reload` where it was changed")];
+const REWORDED: [(&str, &str); 2] = [
+    ("then restart the one that was changed", "then `systole reload` where it was changed"),
+    ("look at media and firewalls", "look at links and firewalls"),
+];
 
 /// A line of any format in today's words. Pictures of the core too: it tells a refusal again when the words change.
 pub(super) fn reworded(line: Vec<u8>) -> Vec<u8> {

@@ -7,6 +7,7 @@ mod machine;
 mod maintenance;
 pub(crate) mod rhythm;
 mod rights;
+pub(crate) mod witness;
 
 use crate::agents::Manners;
 use crate::clock::{MS, SECOND};
@@ -61,6 +62,7 @@ impl World {
                 }
             }
             Act::Lead { node, group } => self.switch_over(*group, *node),
+            Act::WitnessForgets => self.witness_forgets(),
             Act::Mend => self.mend(),
         }
     }
@@ -70,6 +72,7 @@ impl World {
         self.tell(|_| format!("{trouble:?} {}", if on { "begins" } else { "ends" }));
         let count = self.nodes.len();
         let all = 0..self.links.len();
+        self.trouble_witness(trouble, on);
         match trouble {
             Trouble::Bursts { .. }
             | Trouble::Flapping { .. }
@@ -108,6 +111,7 @@ impl World {
             Trouble::FilteredTo { from, to } => all.for_each(|link| self.filter(from, to, link, on)),
             Trouble::Carrier { node, link } => self.pull(node, link, on),
             Trouble::Port { node, link } => self.shut_port(node, link, on),
+            Trouble::Witness(_) => {}
             Trouble::Router => count_cause(&mut self.router_down, on),
             Trouble::Leaderless { group } => self.leaderless(group, on),
             Trouble::Mute { node, group } => self.mute(node, group, on),
@@ -206,6 +210,7 @@ impl World {
         self.rhythms_end();
         self.hosts_mend();
         self.router_down = 0;
+        self.witness.mend(self.now);
         self.weather = Weather::default();
         self.lossy_at = self.lossy_at.map(|_| self.now);
         self.weather_at = self.now;

@@ -34,6 +34,8 @@ pub struct Resource {
     pub(crate) told: Option<u64>,
     /// Taken away by an administrator; nothing was done to it since.
     pub taken_away: bool,
+    /// Its address is off until a voice answers.
+    pub(crate) withheld: bool,
     /// While no heart renews it.
     pub right: Option<Right>,
 }
@@ -80,6 +82,7 @@ impl Resource {
             warm: false,
             told: None,
             taken_away: false,
+            withheld: false,
             right: None,
         }
     }
@@ -97,7 +100,7 @@ impl Resource {
 
     /// Its address is taken off before everything else.
     pub(crate) fn lose_address(&mut self) {
-        if self.holds {
+        if std::mem::take(&mut self.withheld) || self.holds {
             self.holds = false;
             self.found = if self.found == Condition::Stopped { Condition::Stopped } else { Condition::Partial };
         }
@@ -107,6 +110,6 @@ impl Resource {
     pub(crate) fn vanish(&mut self) {
         (self.holds, self.found, self.job) = (false, Condition::Stopped, None);
         (self.lied, self.taken_away, self.down) = (false, false, None);
-        (self.warm, self.told, self.right) = (false, None, None);
+        (self.warm, self.told, self.right, self.withheld) = (false, None, None, false);
     }
 }

@@ -4,7 +4,7 @@
 use crate::old_peer::OldPeer;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_core::{Cluster, Generation, GroupId, Identity, Input, Message, Moment, Output, Sequence, Settings};
+use systole_core::{Cluster, Generation, GroupId, Identity, Input, Message, Moment, Output, Rule, Sequence, Settings};
 
 /// Heart's decisions.
 #[derive(Debug, Clone)]
@@ -66,6 +66,21 @@ impl Brain {
         match self {
             Brain::Systole(core) => core.entitled().collect(),
             Brain::Old(_) => BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn rule(&self) -> Rule {
+        match self {
+            Brain::Systole(core) => core.rule(),
+            Brain::Old(_) => Rule::Pair,
+        }
+    }
+
+    /// From when the lifetime of its addresses counts, after a beat at that moment.
+    pub(crate) fn lifetime_from(&self, said: Moment) -> Moment {
+        match self {
+            Brain::Systole(core) => core.lifetime_from(said),
+            Brain::Old(_) => said,
         }
     }
 

@@ -62,12 +62,16 @@ impl World {
                 self.oracle.said(index, &message, newest, self.now);
                 self.judge_words(index, &message);
                 self.send(index, &message);
+                self.tell_witness(index, &message);
             }
             Output::Do(job) => self.begin_job(index, job),
             Output::Question(Question::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
             Output::Question(Question::Examine { node, span_ms }) => self.begin_examination(index, &node, span_ms),
             Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
-            Output::Question(Question::Pulse { links, .. }) => self.begin_pulse(index, &links),
+            Output::Question(Question::Pulse { node, links }) => self.begin_pulse(index, &node, &links),
+            Output::Question(Question::Folder { create }) => self.ask_folder(index, create),
+            Output::Withhold { groups } => self.withhold(index, &groups),
+            Output::RememberRule { agreed } => self.begin_keeping(index, Kept::Rule(agreed)),
             Output::Tell(Event::AssertionFailed { rule, what }) => {
                 self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
             }

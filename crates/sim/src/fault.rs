@@ -74,11 +74,12 @@ pub enum Fault {
     Led,
     Leaderless,
     Mute,
+    Witness,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Fault; 66] = [
+    pub const ALL: [Fault; 67] = [
         Fault::Loss,
         Fault::Burst,
         Fault::Partition,
@@ -145,6 +146,7 @@ impl Fault {
         Fault::Led,
         Fault::Leaderless,
         Fault::Mute,
+        Fault::Witness,
     ];
 
     /// Its name in the simulator's output.
@@ -153,7 +155,7 @@ impl Fault {
     }
 }
 
-const IDS: [(Fault, &str); 66] = [
+const IDS: [(Fault, &str); 67] = [
     (Fault::Loss, "loss"),
     (Fault::Burst, "burst"),
     (Fault::Partition, "partition"),
@@ -220,6 +222,7 @@ const IDS: [(Fault, &str); 66] = [
     (Fault::Led, "led"),
     (Fault::Leaderless, "leaderless"),
     (Fault::Mute, "mute"),
+    (Fault::Witness, "witness"),
 ];
 
 /// How often each fault was injected.

@@ -4,7 +4,7 @@
 use crate::clock::SECOND;
 use crate::fault::{Fault, Injected};
 use crate::oracle::Violation;
-use crate::run::{Report, run};
+use crate::run::Report;
 use crate::totals::Totals;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,6 +25,8 @@ pub struct Bag {
 /// Which seeds, and how.
 #[derive(Debug, Clone, Copy)]
 pub struct Hunt {
+    /// What a seed is played by.
+    pub run: fn(u64, bool) -> Report,
     pub from: u64,
     pub seeds: u64,
     /// Threads.
@@ -61,7 +63,7 @@ pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     let late = which.limit.is_some_and(|limit| begun.elapsed() > limit);
-                    if seed >= end.load(Ordering::Relaxed) || late || sender.send(run(seed, false)).is_err() {
+                    if seed >= end.load(Ordering::Relaxed) || late || sender.send((which.run)(seed, false)).is_err() {
                         return;
                     }
                 }

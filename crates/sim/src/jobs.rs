@@ -137,6 +137,8 @@ impl World {
         self.released(index, hands_life);
         let node = &mut self.nodes[index];
         node.hands_up = true;
+        // What the previous hands withheld is simply not there.
+        node.resources.iter_mut().filter(|resource| resource.withheld).for_each(Resource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
         // What is left of the earlier right, in whole seconds as the kernel counts them.
         let left = |right: Right| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
@@ -273,6 +275,6 @@ pub(crate) fn end_stop(resource: &mut Resource) -> Outcome {
         return Outcome::Stuck { why: "apache2: does not stop".into() };
     }
     (resource.holds, resource.found, resource.down) = (false, Condition::Stopped, None);
-    resource.warm = false;
+    (resource.warm, resource.withheld) = (false, false);
     Outcome::Done
 }

@@ -11,8 +11,8 @@ use systole_sim::hunt::{Hunt, News, hunt, line};
 use systole_sim::kept::KEPT;
 use systole_sim::scope::{Broken, Situation, explore};
 
-const USAGE: &str = "usage: systole-sim run --seed N [--verbose]
-       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all]
+const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless]
+       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless]
        systole-sim kept
        systole-sim shrink --seed N
        systole-sim scopes [--stride N] [--jobs J]
@@ -39,8 +39,12 @@ fn main() -> ExitCode {
         "scopes" => &["--stride", "--jobs"],
         _ => &[],
     };
-    let is_flag = |o: &&str| matches!((command.as_str(), *o), ("run", "--verbose") | ("hunt", "--all"));
-    let flagged = options.iter().any(|o| is_flag(&o.as_str()));
+    let is_flag = |o: &&str| {
+        matches!((command.as_str(), *o), ("run", "--verbose" | "--harmless") | ("hunt", "--all" | "--harmless"))
+    };
+    let flagged = |flag: &str| options.iter().any(|o| o == flag);
+    let (verbose, all) = (flagged("--verbose"), flagged("--all"));
+    let run = if flagged("--harmless") { systole_sim::run_harmless } else { systole_sim::run };
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
     let mut values = std::collections::BTreeMap::new();
     for pair in options.chunks(2) {
@@ -56,7 +60,7 @@ fn main() -> ExitCode {
     }
     let value = |name: &str| values.get(name).copied();
     match (command.as_str(), value("--seed")) {
-        ("run", Some(seed)) => tell(seed, flagged),
+        ("run", Some(seed)) => tell(&run(seed, true), verbose),
         ("figure", _) => figure(),
         ("kept", _) => play_kept(),
         ("shrink", Some(seed)) => shorten(seed),
@@ -64,7 +68,7 @@ fn main() -> ExitCode {
             let jobs = usize::try_from(value("--jobs").unwrap_or(1)).unwrap_or(1);
             let limit = value("--seconds").map(Duration::from_secs);
             let seeds = value("--seeds").unwrap_or(if limit.is_some() { u64::MAX } else { 1000 });
-            search(&Hunt { from: value("--from").unwrap_or(0), seeds, jobs, limit, all: flagged })
+            search(&Hunt { run, from: value("--from").unwrap_or(0), seeds, jobs, limit, all })
         }
         ("scopes", _) => {
             let number = |name: &str| usize::try_from(value(name).unwrap_or(1)).unwrap_or(1).max(1);
@@ -122,15 +126,15 @@ fn scopes(stride: usize, jobs: usize) -> ExitCode {
     if failed.into_inner() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-fn tell(seed: u64, verbose: bool) -> ExitCode {
-    let report = systole_sim::run(seed, true);
+fn tell(report: &systole_sim::Report, verbose: bool) -> ExitCode {
+    let seed = report.seed;
     let skipped = if verbose { 0 } else { report.story.len().saturating_sub(LAST_LINES) };
     if verbose || report.violation.is_some() {
         report.story.iter().skip(skipped).for_each(|line| println!("{line}"));
     }
     println!("faults: {}", report.injected);
     println!("{}", report.totals);
-    match report.violation {
+    match &report.violation {
         Some(violation) => {
             println!("seed {seed}: {violation}");
             ExitCode::FAILURE

@@ -1,6 +1,10 @@
 //! What goes wrong, and when: a seed chooses among the faults that it allows. The choice knows nothing of how it goes.
 //! Not here: what an act means (acting.rs).
 
+mod witness;
+
+pub use witness::draw_harmless;
+
 use crate::fault::Fault;
 use crate::network::Medium;
 use crate::plan::Plan;
@@ -47,6 +51,7 @@ pub fn draw(seed: u64) -> Script {
     goes_silent(seed, &plan, &mut acts);
     works_in_peace(seed, &plan, &mut acts);
     let plan = with_leaders(seed, plan, &mut acts);
+    let plan = witness::with_witness(seed, plan, &mut acts);
     Script { dice, plan, acts, ending: Ending::Mended }
 }
 
@@ -186,10 +191,18 @@ fn with_leaders(seed: u64, mut plan: Plan, acts: &mut Vec<Step>) -> Plan {
 }
 
 /// These are not drawn with the others.
-const OWN_DICE: [Fault; 7] =
-    [Fault::Anew, Fault::Port, Fault::Router, Fault::Maintenance, Fault::Led, Fault::Leaderless, Fault::Mute];
+const OWN_DICE: [Fault; 8] = [
+    Fault::Anew,
+    Fault::Port,
+    Fault::Router,
+    Fault::Maintenance,
+    Fault::Led,
+    Fault::Leaderless,
+    Fault::Mute,
+    Fault::Witness,
+];
 /// Drawn by dice of their own, or chosen with the cluster; the first two need a cable.
-const ELSEWHERE: [Fault; 12] = [
+const ELSEWHERE: [Fault; 13] = [
     Fault::Carrier,
     Fault::Flapping,
     Fault::ClockRate,
@@ -202,6 +215,7 @@ const ELSEWHERE: [Fault; 12] = [
     Fault::Led,
     Fault::Leaderless,
     Fault::Mute,
+    Fault::Witness,
 ];
 
 /// One misfortune of that kind; none if this cluster cannot have it.

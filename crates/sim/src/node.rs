@@ -8,7 +8,7 @@ use crate::outside::View;
 use crate::parcel::Parcel;
 use crate::refused::Places;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::{Generation, GroupId, Input, Lead, Message, Moment, NodeName, Pause, Sequence, Settings};
+use systole_core::{Agreed, Generation, GroupId, Input, Lead, Message, Moment, NodeName, Pause, Sequence, Settings};
 use systole_wire::TextStream;
 
 /// What survives a power cut.
@@ -20,6 +20,7 @@ pub struct Disk {
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
     /// What is known of a maintenance, and the wall clock when that was written, in seconds.
     pub pause: Option<(Pause, u64)>,
+    pub agreed: Option<Agreed>,
 }
 
 /// How its disk misbehaves, as counts of active faults.

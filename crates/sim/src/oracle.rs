@@ -20,6 +20,7 @@ mod reach;
 mod sleepers;
 mod starts;
 mod unserved;
+mod votes;
 mod warm;
 mod watch;
 mod words;
@@ -98,6 +99,12 @@ pub enum Invariant {
     L13,
     /// What is dead is called fine for no longer than noticing takes.
     L14,
+    /// Silence is a ground only under the rule of a pair, or once the holder has let go by its lease.
+    V1,
+    /// No node follows the rule of a pair while another follows the majority, and a third voice that works comes to count.
+    V2,
+    /// A holder that another voice can answer keeps its lease.
+    V3,
     /// Nobody takes what its own warm service could not serve, nor leaves that behind.
     W1,
     /// A group moves for ping nodes only where its holder really lacks one that the other node has.

@@ -27,7 +27,8 @@ pub(crate) struct View {
     pub(crate) shut: Vec<u32>,
     /// The interfaces on which hands asks who is there, and which such word it was.
     pub(crate) looks: (Vec<String>, u64),
-    pub(crate) pulse: Option<crate::pulse::Taking>,
+    /// Of each other machine.
+    pub(crate) pulses: Vec<Option<crate::pulse::Taking>>,
 }
 
 impl World {

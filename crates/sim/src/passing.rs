@@ -70,6 +70,7 @@ impl World {
         self.judge_cables();
         self.judge_clients();
         self.judge_led();
+        self.judge_rules();
         // Of two holders, and of cables that are out, it is judged how long that lasts.
         self.quiet = self.chronicle.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
         self.judge_leaving();
@@ -139,7 +140,8 @@ impl World {
     }
 
     fn carry(&mut self, happening: Happening) {
-        self.quiet &= matches!(happening, Happening::Arrive { .. } | Happening::Pulse { .. });
+        self.quiet &=
+            matches!(happening, Happening::Arrive { .. } | Happening::Pulse { .. } | Happening::Witness { .. });
         if let Some(until) = self.held_up(&happening) {
             return self.push(until, happening);
         }
@@ -147,7 +149,8 @@ impl World {
             Happening::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
             Happening::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
             Happening::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
-            Happening::Pulse { node } => self.take_pulse(node),
+            Happening::Pulse { node, other } => self.take_pulse(node, other),
+            Happening::Witness { node, errand } => self.run_errand(node, *errand),
             Happening::Asks(round) => self.go_on_asking(round),
             Happening::Examined { node, hands_life, other, answered } if self.nodes[node].hands_life == hands_life => {
                 self.end_examination(node, other, answered);
@@ -177,7 +180,7 @@ impl World {
         | Happening::HandsReady { node, .. }
         | Happening::Asks(Round { node, .. })
         | Happening::Examined { node, .. }
-        | Happening::Pulse { node }
+        | Happening::Pulse { node, .. }
         | Happening::Looks { node, .. }
         | Happening::Page { node, .. }
         | Happening::Released { node, .. }
@@ -308,6 +311,7 @@ impl World {
             let least = self.least_silence(index, other);
             self.oracle.started(index, other, id, had_it, explained, (own, least), self.now, &names);
             if !had_it {
+                self.judge_vote(index, other, group);
                 self.judge_left(index, other, group);
                 self.judge_wire(index, other, group);
             }

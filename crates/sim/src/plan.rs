@@ -6,7 +6,9 @@ mod files;
 use crate::network::Medium;
 use crate::random::Random;
 use std::time::Duration;
-use systole_core::{Failback, GroupId, GroupSettings, LinkName, NodeName, Probing, Retries, Settings, Timing};
+use systole_core::{
+    Failback, GroupId, GroupSettings, LinkName, NodeName, Probing, Retries, Settings, Third, ThirdVoice, Timing,
+};
 
 pub use files::Refused;
 
@@ -61,6 +63,7 @@ impl Plan {
             outside: true,
             pulse: true,
             deadping: timing.deadtime(),
+            third: (names.len() == 3).then_some(Third { voice: ThirdVoice::Node, digest: 7 }),
             digest: 7,
         });
         Plan {
@@ -170,6 +173,27 @@ impl Plan {
     /// How many nodes.
     pub fn count(&self) -> usize {
         self.settings.len()
+    }
+
+    pub fn third(&self) -> Option<&ThirdVoice> {
+        self.settings.first()?.third.as_ref().map(|third| &third.voice)
+    }
+
+    /// The same pair with that witness.
+    pub fn witnessed_by(mut self, voice: &ThirdVoice) -> Plan {
+        self.settings.iter_mut().for_each(|settings| settings.third = Some(Third { voice: voice.clone(), digest: 7 }));
+        self
+    }
+
+    /// The same cluster while its third voice does not count.
+    pub fn unwitnessed(mut self) -> Plan {
+        self.settings.iter_mut().for_each(|settings| settings.third = None);
+        self
+    }
+
+    /// Is a silent node ever taken over?
+    pub(crate) fn judges_silence(&self) -> bool {
+        self.count() == 2 || self.third().is_some()
     }
 
     /// The groups, in the order of the files.

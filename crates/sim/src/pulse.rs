@@ -1,6 +1,7 @@
 //! The pulse: a kernel answers while its machine has power and runs, whatever its daemon does. And the judge of a takeover by it.
 //! Not here: its pace and what follows from it (systole-core), the examination (outside.rs).
 
+use crate::acting::pairs;
 use crate::brain::Brain;
 use crate::clock::MS;
 use crate::oracle::Invariant;
@@ -8,9 +9,9 @@ use crate::random::Random;
 use crate::run::nanos;
 use crate::world::{Happening, World};
 use systole_core::status::Verdict;
-use systole_core::{GroupId, Input, LinkName, Protocol, Pulse, Pulser, Reply};
+use systole_core::{Decision, GroupId, Input, LinkName, NodeName, Protocol, Pulse, Pulser, Reply};
 
-/// Hands takes the pulse of the other machine.
+/// Hands takes the pulse of another machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Taking {
     pulser: Pulser,
@@ -37,8 +38,9 @@ enum Step {
 }
 
 impl World {
-    pub(crate) fn begin_pulse(&mut self, index: usize, links: &[LinkName]) {
-        self.nodes[index].view.pulse = (!links.is_empty()).then(|| Taking {
+    pub(crate) fn begin_pulse(&mut self, index: usize, other: &NodeName, links: &[LinkName]) {
+        let Some(other) = self.nodes.iter().position(|node| node.name == *other) else { return };
+        self.nodes[index].view.pulses[other] = (!links.is_empty()).then(|| Taking {
             pulser: Pulser::default(),
             links: (0..self.links.len()).filter(|link| links.contains(&self.links[*link].0)).collect(),
             hands_life: self.nodes[index].hands_life,
@@ -49,7 +51,7 @@ impl World {
             answered_at: self.now,
             reached_since: None,
         });
-        self.push(self.now, Happening::Pulse { node: index });
+        self.push(self.now, Happening::Pulse { node: index, other });
     }
 
     fn is_calm(&self) -> bool {
@@ -58,27 +60,27 @@ impl World {
 
     /// Has a resting pulse go on, in its old rhythm, if its next question may get no answer.
     pub(crate) fn stir_pulses(&mut self) {
-        for index in 0..self.nodes.len() {
-            let Some(mut pulse) = self.nodes[index].view.pulse.take_if(|pulse| pulse.step == Step::Rest) else {
+        for (index, other) in pairs(self.nodes.len()) {
+            let Some(mut pulse) = self.nodes[index].view.pulses[other].take_if(|pulse| pulse.step == Step::Rest) else {
                 continue;
             };
-            if !self.is_calm() || !pulse.links.iter().any(|link| self.kernels_meet(index, 1 - index, *link)) {
+            if !self.is_calm() || !pulse.links.iter().any(|link| self.kernels_meet(index, other, *link)) {
                 let period = nanos(pulse.pulser.pause());
                 pulse.answered_at += (self.now - pulse.answered_at) / period * period;
                 (pulse.step, pulse.next) = (Step::Ask, pulse.answered_at + period);
-                self.push(pulse.next, Happening::Pulse { node: index });
+                self.push(pulse.next, Happening::Pulse { node: index, other });
             }
-            self.nodes[index].view.pulse = Some(pulse);
+            self.nodes[index].view.pulses[other] = Some(pulse);
         }
     }
 
-    pub(crate) fn take_pulse(&mut self, index: usize) {
+    pub(crate) fn take_pulse(&mut self, index: usize, other: usize) {
         let (now, node) = (self.now, &mut self.nodes[index]);
-        let due = node.view.pulse.take_if(|pulse| pulse.step != Step::Rest && pulse.next <= now);
+        let due = node.view.pulses[other].take_if(|pulse| pulse.step != Step::Rest && pulse.next <= now);
         let Some(mut pulse) = due.filter(|pulse| pulse.hands_life == node.hands_life && node.hands_up) else { return };
         let mut echo = None;
         if pulse.step == Step::Ask {
-            self.ask_kernel(index, &mut pulse);
+            self.ask_kernel(index, other, &mut pulse);
             let first = pulse.coming.iter().map(|(at, _)| *at).fold(now + nanos(pulse.pulser.timeout()), u64::min);
             (pulse.step, pulse.next) = (Step::Listen, first.max(now));
         } else {
@@ -89,19 +91,20 @@ impl World {
             pulse.step = if answer.is_some() && self.is_calm() { Step::Rest } else { Step::Ask };
             pulse.next = now + nanos(pulse.pulser.pause());
         }
-        self.push(pulse.next, Happening::Pulse { node: index });
-        self.nodes[index].view.pulse = Some(pulse);
+        self.push(pulse.next, Happening::Pulse { node: index, other });
+        self.nodes[index].view.pulses[other] = Some(pulse);
         self.stir_pulses();
         if let Some(echo) = echo {
-            self.tell(|w| format!("{}: the pulse of the other machine: {echo:?}", w.nodes[index].name));
-            self.input(index, Input::Reply(Reply::Pulse { echo }));
+            self.tell(|w| format!("{}: the pulse of {}: {echo:?}", w.nodes[index].name, w.nodes[other].name));
+            let node = Some(self.nodes[other].name.clone());
+            self.input(index, Input::Reply(Reply::Pulse { echo, node }));
         }
     }
 
-    fn ask_kernel(&mut self, index: usize, pulse: &mut Taking) {
+    fn ask_kernel(&mut self, index: usize, other: usize, pulse: &mut Taking) {
         let protocol =
             if self.plan.icmp { Some(Protocol::Icmp) } else { pulse.pulser.wants_arp().then_some(Protocol::Arp) };
-        let ways = pulse.links.iter().filter(|link| self.kernels_meet(index, 1 - index, **link)).count();
+        let ways = pulse.links.iter().filter(|link| self.kernels_meet(index, other, **link)).count();
         pulse.reached_since = pulse.reached_since.or(Some(self.now)).filter(|_| ways > 0);
         for _ in 0..ways {
             let lost = pulse.dice.chance(self.weather.loss) || pulse.dice.chance(self.weather.loss);
@@ -114,14 +117,15 @@ impl World {
     pub(crate) fn judge_pulse(&mut self, index: usize, group: GroupId) {
         let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
         let Some(Brain::Systole(core)) = &node.core else { return };
-        let silence = core.decision(group).and_then(|decision| decision.silence);
+        let Some(Decision { silence, from: Some(from), .. }) = core.decision(group) else { return };
+        let Some(other) = self.nodes.iter().position(|node| node.name == *from) else { return };
         if !silence.is_some_and(|s| s.limit == Some(Verdict::Pulseless) && s.verdict == node.clock.shows(self.now)) {
             return;
         }
         // Heart may not have read yet what hands found while it did not run.
-        let Some(pulse) = node.view.pulse.as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
+        let Some(pulse) = node.view.pulses[other].as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
         let needed = (2 * watch.pulse_gap_ms.max(200) + 200) * MS / 100 * 98;
-        let witnessed = watch.pulses_since(1 - index, None).any(|found| found == Pulse::None { witnessed: true });
+        let witnessed = watch.pulses_since(other, None).any(|found| found == Pulse::None { witnessed: true });
         let why = if pulse.reached_since.is_some_and(|since| since <= pulse.answered_at) {
             "it was in reach all the time".to_owned()
         } else if self.now - pulse.answered_at < needed {

@@ -3,7 +3,7 @@
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{Fault, Injected};
-use crate::misfortune::draw;
+use crate::misfortune::{draw, draw_harmless};
 use crate::oracle::{Invariant, Violation, endings};
 use crate::script::{Ending, Script};
 use crate::tape::Tape;
@@ -37,22 +37,40 @@ pub fn run(seed: u64, told: bool) -> Report {
     Report { seed, ..play(&draw(seed), told) }
 }
 
+/// Runs a seed of misfortunes that must move nothing.
+pub fn run_harmless(seed: u64, told: bool) -> Report {
+    let (boot, rest) = draw_harmless(seed);
+    let story = |world: &mut World| {
+        live(world, &boot)?;
+        served(world, Invariant::L2)?;
+        let before = (world.starts, world.stops);
+        live(world, &rest)?;
+        if before != (world.starts, world.stops) {
+            let what =
+                format!("{before:?} starts and stops became {:?}, and nothing had failed", (world.starts, world.stops));
+            world.oracle.break_rule(Invariant::L8, world.now, what);
+        }
+        world.look()
+    };
+    Report { seed, ..play_in(World::new(boot.plan.clone(), boot.dice, told), story).0 }
+}
+
 /// Plays a script; `told` keeps the story.
 pub fn play(script: &Script, told: bool) -> Report {
-    play_in(World::new(script.plan.clone(), script.dice, told), script).0
+    play_in(World::new(script.plan.clone(), script.dice, told), |world| live(world, script)).0
 }
 
 /// Plays a script and records one of its nodes, counted from 0: a recording for each life.
 pub fn play_recorded(script: &Script, node: usize) -> (Report, Vec<Vec<Entry>>) {
     let mut world = World::new(script.plan.clone(), script.dice, false);
     world.tape = Some(Tape::new(node));
-    let (report, tape) = play_in(world, script);
+    let (report, tape) = play_in(world, |world| live(world, script));
     (report, tape.map(Tape::lives).unwrap_or_default())
 }
 
-fn play_in(mut world: World, script: &Script) -> (Report, Option<Tape>) {
+fn play_in(mut world: World, story: impl FnOnce(&mut World) -> Result<(), Violation>) -> (Report, Option<Tape>) {
     world.tell(|w| format!("the cluster: {:?}", w.plan));
-    let violation = live(&mut world, script).err();
+    let violation = story(&mut world).err();
     if let Some(violation) = &violation {
         world.tell(|_| violation.to_string());
         tell_how_it_stands(&mut world);
@@ -103,7 +121,8 @@ pub(crate) fn live(world: &mut World, script: &Script) -> Result<(), Violation> 
             at_rest(world)?;
             // A clock that went back gives an old one a few seconds more at a start.
             end_of_peace(world)?;
-            if world.nodes.len() == 2 { endings::lose_one(world) } else { endings::lose_some(world) }
+            world.demand_majority()?;
+            if world.plan.judges_silence() { endings::lose_one(world) } else { endings::lose_some(world) }
         }
     }
 }

@@ -1,9 +1,13 @@
 //! The world: time, nodes, wires, and all that is still to happen. Nodes are touched through inputs and outputs only.
 //! Not here: how time passes (passing.rs), jobs (jobs.rs), wires (network.rs), what goes wrong (misfortune.rs).
 
-use crate::acting::{Answers, Kept, rhythm::Rhythm};
+mod happening;
+
+pub(crate) use happening::Happening;
+
+use crate::acting::witness::Witnessing;
+use crate::acting::{Answers, rhythm::Rhythm};
 use crate::agents::Resource;
-use crate::asking::Round;
 use crate::brain::Brain;
 use crate::chronicle::Chronicle;
 use crate::clock::{Clock, MS, SECOND};
@@ -14,127 +18,21 @@ use crate::network::{self, Fate, Medium, Recorded, Weather, Wire};
 use crate::node::{Disk, DiskManners, Node};
 use crate::oracle::Oracle;
 use crate::outside::View;
-use crate::parcel::{Parcel, Shape};
+use crate::parcel::Shape;
 use crate::plan::Plan;
 use crate::queue::Queue;
 use crate::random::Random;
 use crate::reader::Reader;
 use crate::refused::Places;
-use crate::script::Trouble;
 use crate::tape::Tape;
 use crate::totals::{Now, Totals};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::{Ask, AskId, Generation, Identity, Input, JobId, LinkName, Message, Moment, Uuid};
+use systole_core::{Agreed, Ask, AskId, Generation, Identity, Input, LinkName, Message, Moment, Uuid};
 use systole_wire::{Frame, Keys, TextStream, encode_text};
 
 /// The longest delay with which the kernel removes an expired address.
 pub(crate) const KERNEL_LATE: u64 = SECOND;
-
-/// Something that will happen.
-#[derive(Debug, Clone)]
-pub(crate) enum Happening {
-    Arrive {
-        from: usize,
-        to: usize,
-        link: usize,
-        parcel: Parcel,
-    },
-    JobEnds {
-        node: usize,
-        hands_life: u64,
-        group: usize,
-        id: JobId,
-    },
-    HandsReady {
-        node: usize,
-        life: u64,
-        hands_life: u64,
-    },
-    Released {
-        node: usize,
-        hands_life: u64,
-    },
-    Boot {
-        node: usize,
-        life: u64,
-    },
-    Ends {
-        trouble: Trouble,
-        era: u64,
-    },
-    /// Hands asks the wire once more, or has the answer.
-    Asks(Round),
-    /// The kernel takes the addresses away that heart has not refreshed since that time of its clock.
-    Expires {
-        node: usize,
-        until: u64,
-    },
-    /// Hands knows whether the machine of another node is there.
-    Examined {
-        node: usize,
-        hands_life: u64,
-        other: usize,
-        answered: bool,
-    },
-    /// Hands has asked who is there on some interfaces.
-    Looks {
-        node: usize,
-        hands_life: u64,
-        id: u64,
-    },
-    /// Hands asks for the pulse, or has the answer.
-    Pulse {
-        node: usize,
-    },
-    Turn {
-        id: u64,
-    },
-    /// An application has chosen where it leads.
-    Leads {
-        group: usize,
-        to: Option<usize>,
-        choice: u64,
-    },
-    /// Hands asks whether its node leads.
-    Page {
-        node: usize,
-        hands_life: u64,
-    },
-    /// Heart pings all hosts.
-    Pings {
-        node: usize,
-        life: u64,
-    },
-    Kept {
-        node: usize,
-        hands_life: u64,
-        kept: Kept,
-    },
-    Replayed {
-        to: usize,
-    },
-    /// A service that was started so badly dies or hangs.
-    Fails {
-        node: usize,
-        group: usize,
-        job: JobId,
-    },
-    /// Hands sees that a service is dead or hangs.
-    Seen {
-        node: usize,
-        hands_life: u64,
-        group: usize,
-        down: u64,
-    },
-    /// By now something must have been done about it.
-    SeenTo {
-        node: usize,
-        hands_life: u64,
-        group: usize,
-        down: u64,
-    },
-}
 
 /// One simulated cluster. A copy goes on by itself from where it was made.
 #[derive(Debug, Clone)]
@@ -206,6 +104,7 @@ pub struct World {
     pub(crate) cut_off: u64,
     /// The number of active faults that keep the router from answering.
     pub(crate) router_down: u32,
+    pub(crate) witness: Witnessing,
     asks: u64,
 }
 
@@ -258,6 +157,7 @@ impl World {
             tape: None,
             cut_off: 0,
             router_down: 0,
+            witness: Witnessing::of(&plan),
             asks: 0,
             plan,
         };
@@ -302,7 +202,12 @@ impl World {
             places: Places::default(),
             pulled: vec![0; self.links.len()],
             uncabled_at: None,
-            view: View { live: vec![None; self.links.len()], shut: vec![0; self.links.len()], ..View::default() },
+            view: View {
+                live: vec![None; self.links.len()],
+                shut: vec![0; self.links.len()],
+                pulses: vec![None; self.plan.count()],
+                ..View::default()
+            },
             away_at: Some(0),
             paused_ns: 0,
             booted_at: 0,
@@ -350,7 +255,8 @@ impl World {
         // By dice of its own: the time that this machine has run, which begins anywhere, comes only once.
         let drawn = (Random::new(node.clock.shows(now).0).number() >> 32) as u32;
         let chance = if self.lives_alike { 0 } else { drawn };
-        let identity = Identity { uuid, generation: Generation(kept.generation), chance, known, unstopped };
+        let agreed = kept.agreed.unwrap_or(if kept.peers.is_empty() { Agreed::UNKNOWN } else { Agreed::default() });
+        let identity = Identity { uuid, generation: Generation(kept.generation), chance, known, unstopped, agreed };
         if let Some(tape) = &mut self.tape {
             tape.boots(index, &node.settings, &identity, node.clock.shows(now));
         }

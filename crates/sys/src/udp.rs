@@ -1,10 +1,12 @@
 //! Datagram media of the heartbeat: broadcast, multicast and unicast, bound to one interface (WIRE 10).
 //! Not here: frames, authentication, which link a frame counts for.
 
+mod caller;
 mod open;
 mod receive;
 mod refusals;
 
+pub use caller::Caller;
 pub use refusals::OpenPort;
 
 use crate::wait;

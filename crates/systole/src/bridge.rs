@@ -9,8 +9,8 @@ use systole_config::{Configuration, LogTarget, Protection};
 use systole_core::observer::Periods;
 use systole_core::record::Entry;
 use systole_core::{
-    Answer, AskId, Body, Condition, Decision, Event, Generation, GroupId, Input, Job, LinkName, Message, NodeName,
-    Observed, Pause, Sequence, Uuid,
+    Agreed, Answer, AskId, Body, Condition, Creation, Decision, Event, Generation, GroupId, Input, Job, LinkName,
+    Message, NodeName, Observed, Pause, Sequence, Uuid,
 };
 
 /// No line is longer: a status of a full cluster with a thousand groups stays well below.
@@ -38,8 +38,13 @@ pub enum ToHands {
     },
     /// Take the pulse of the machine with these addresses, until this is said again; `Reply::Pulse` comes back at each change.
     Pulse {
+        node: NodeName,
         links: Vec<LinkName>,
         addresses: Vec<IpAddr>,
+    },
+    /// Ask the folder of `#@ witness`; `Reply::Folder` comes back.
+    Folder {
+        create: Option<Creation>,
     },
     /// A fact for logs and history; `at_ms` is wall-clock milliseconds since 1970.
     Tell {
@@ -83,6 +88,8 @@ pub enum ToHands {
     RememberPause {
         pause: Pause,
     },
+    /// Keep it on disk (`rule` in the state directory); [`Input::RuleWritten`] comes back.
+    RememberRule(Agreed),
     /// Keep them for the next daemon (`periods` in the run directory).
     RememberPeriods(Periods),
     /// Should heart die without a word: what to say in its name once everything is released. Each replaces the one
@@ -132,6 +139,10 @@ pub enum Errand {
         groups: Vec<GroupId>,
         since_ns: u64,
         lifetime_s: u32,
+    },
+    /// The addresses of these groups are off, while the rest of them runs on. Those that were named before come back.
+    Withhold {
+        groups: Vec<GroupId>,
     },
     /// Ask the wire within the given time which machines have the addresses of a group; `Reply::Probed` comes
     /// back.

@@ -9,12 +9,13 @@ use std::process::ExitCode;
 #[macro_use]
 mod say;
 
-// The commands start heart and hands. These two know neither the commands nor each other.
+// The commands start heart, hands and a witness. These know neither the commands nor each other.
 mod ctl;
 mod hands;
 mod heart;
+mod witness;
 
-// The common floor, which knows none of the three.
+// The common floor, which knows none of them.
 mod bridge;
 mod exit;
 mod files;

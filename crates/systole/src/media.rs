@@ -9,6 +9,7 @@ pub mod senders;
 pub mod serial_line;
 #[cfg(test)]
 mod tests;
+pub mod witness;
 
 use background::Background;
 use background::Bell;

@@ -47,6 +47,7 @@ pub fn status() -> Status {
         pings: Vec::new(),
         groups: vec![group()],
         maintenance: None,
+        voices: None,
     }
 }
 

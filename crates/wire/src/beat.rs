@@ -1,16 +1,21 @@
 //! How a Systole node's part of the beat is spelled: the text field `sy` of `status`.
 //! Not here: what claims mean (systole-core), the field's place in the frame (message).
 //!
-//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [h=NODE/GEN/SEQ]...
+//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [v=VOTE] [h=NODE/GEN/SEQ]...
 //! [g=ID/STATE/EPOCH/FITNESS[/TO]]...`, words separated by one blank; VERSION decimal, all other numbers lower-case hex without padding, digest and group of eight
 //! digits. WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte. Short, because a serial line at 19200
 //! baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer; version 3 adds `b`, the milliseconds within which the sender is back, and `w`, how
-//! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by.
+//! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by;
+//! version 5 adds `v` (beat/vote.rs).
 //! The lowest version that has words for all is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
 //! versions known here anything unexpected refuses the frame.
 
+mod vote;
+
 use crate::reject::Reject;
-use systole_core::beat::{BEAT_VERSION, BEAT_WITH_PINGS, BEAT_WITH_RESTART, NAMED_MAX, WHY_MAX};
+use systole_core::beat::{
+    BEAT_VERSION, BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, NAMED_MAX, WHY_MAX,
+};
 use systole_core::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, Hears, NodeName, Outlook, Pause, Seen, Sequence, Waits,
 };
@@ -73,6 +78,7 @@ pub(crate) fn encode(beat: &Beat) -> String {
     if let Some(pause) = &beat.maintenance {
         push_pause(&mut out, pause);
     }
+    beat.vote.iter().for_each(|word| vote::push(&mut out, word));
     for hears in &beat.hears {
         out.extend([" h=", hears.node.as_str(), "/"]);
         push_hex(&mut out, hears.generation.0);
@@ -177,7 +183,7 @@ fn parse(text: &str) -> Option<Beat> {
     let version = decimal(words.next()?)?;
     let mut digest = None;
     let mut stalled = None;
-    let mut leaving = None;
+    let (mut leaving, mut vote) = (None, None);
     let (mut pings, mut back_within_ms, mut outlook, mut maintenance) = (None, None, None, None);
     let (mut hears, mut claims, mut waits) = (Vec::new(), Vec::new(), Vec::new());
     for word in words {
@@ -189,8 +195,9 @@ fn parse(text: &str) -> Option<Beat> {
             "p" if version >= BEAT_WITH_PINGS => once(&mut pings, u16::try_from(hex(value)?).ok()?)?,
             "b" if version >= BEAT_WITH_RESTART => once(&mut back_within_ms, u32::try_from(hex(value)?).ok()?)?,
             "w" if version >= BEAT_WITH_RESTART && waits.len() < HEARS_MAX => waits.push(parse_waits(value, version)?),
-            "o" if version >= BEAT_VERSION => once(&mut outlook, parse_outlook(value, version)?)?,
-            "m" if version >= BEAT_VERSION => once(&mut maintenance, parse_pause(value, version)?)?,
+            "o" if version >= BEAT_WITH_OUTLOOK => once(&mut outlook, parse_outlook(value, version)?)?,
+            "m" if version >= BEAT_WITH_OUTLOOK => once(&mut maintenance, parse_pause(value, version)?)?,
+            "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
             "h" if hears.len() < HEARS_MAX => hears.push(parse_hears(value, version)?),
             "g" if claims.len() < CLAIMS_MAX => claims.push(parse_claim(value, version)?),
             "h" | "g" | "w" => return None,
@@ -213,6 +220,7 @@ fn parse(text: &str) -> Option<Beat> {
         waits,
         outlook,
         maintenance,
+        vote,
         hears,
         claims,
     })

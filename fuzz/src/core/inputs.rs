@@ -5,10 +5,11 @@ use super::scene::{KEYS, LINKS, LIVES, NAMES, PINGS, name, uuid};
 use super::watch::Watch;
 use arbitrary::{Result, Unstructured};
 use systole_core::message::Hold;
+use systole_core::vote::{Agreed, Cause, Motion, Newest, Seat, Vote};
 use systole_core::{
     Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
-    JobId, Lead, LinkName, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power, Protocol,
-    Pulse, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
+    JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power,
+    Protocol, Pulse, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
 };
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
@@ -53,10 +54,20 @@ pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Resu
     })
 }
 
-/// What cables and neighbours say.
+/// What cables, neighbours and a folder say.
 fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
-    Ok(match bytes.int_in_range(0..=3)? {
-        3 => Input::Reply(Reply::Pulse { echo: *bytes.choose(&[Echo::Missing, Echo::Answers(Protocol::Icmp)])? }),
+    Ok(match bytes.int_in_range(0..=5)? {
+        5 => Input::RuleWritten {
+            agreed: Agreed { number: bytes.int_in_range(0..=8)?, folder: None, spares: seat(bytes)? },
+        },
+        4 => {
+            let found = (newest(bytes)?, *bytes.choose(&[Made::AsAsked, Made::Against, Made::Otherwise])?);
+            Input::Reply(Reply::Folder { answer: if bytes.ratio(7, 8)? { Ok(found) } else { Err(info(bytes)?) } })
+        }
+        3 => Input::Reply(Reply::Pulse {
+            node: Some(node(bytes)?.1),
+            echo: *bytes.choose(&[Echo::Missing, Echo::Answers(Protocol::Icmp)])?,
+        }),
         0 => Input::Power { link: link(bytes)?, power: *bytes.choose(&[Power::On, Power::Lost, Power::Unreported])? },
         1 => {
             let none = Pulse::None { witnessed: bytes.arbitrary()? };
@@ -259,9 +270,35 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         pings: *bytes.choose(&[None, None, Some(0), Some(1), Some(2), Some(u16::MAX)])?,
         outlook: if bytes.ratio(3, 4)? { None } else { Some(outlook(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
+        vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
         hears,
         claims,
     })
+}
+
+fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
+    let cause = *bytes.choose(&[Cause::Sign, Cause::Silence, Cause::Taken])?;
+    Ok(Vote {
+        third: if bytes.ratio(7, 8)? { 7 } else { 0 },
+        number: *bytes.choose(&[0, 1, 2, 2, 2, 3, 4, (1 << 60) - 1, u64::MAX])?,
+        reaches: bytes.arbitrary()?,
+        asks: bytes.arbitrary()?,
+        misses: bytes.arbitrary()?,
+        missed: bytes.arbitrary()?,
+        motion: seat(bytes)?.map(|against| Motion { against, cause }),
+        out: seat(bytes)?,
+        spares: seat(bytes)?,
+        backs_ms: *bytes.choose(&[0, 280, u32::MAX])?,
+        folder: if bytes.arbitrary()? { Some(newest(bytes)?) } else { None },
+    })
+}
+
+fn seat(bytes: Bytes<'_, '_>) -> Result<Option<Seat>> {
+    Ok(bytes.choose(&[None, None, None, Some(0), Some(1), Some(2), Some(u8::MAX)])?.map(Seat))
+}
+
+fn newest(bytes: Bytes<'_, '_>) -> Result<Newest> {
+    Ok(Newest { mark: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
 }
 
 fn outlook(bytes: Bytes<'_, '_>) -> Result<Outlook> {

@@ -4,6 +4,7 @@
 use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use systole_core::vote::{Agreed, Third, ThirdVoice};
 use systole_core::{
     Cluster, Condition, Failback, Generation, GroupId, GroupSettings, Identity, Input, LinkName, Moment, NodeName,
     Output, Probing, Retries, Sequence, Settings, Timing, Uuid,
@@ -46,8 +47,16 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
         true => BTreeMap::from([(name("beta"), BTreeSet::from([GroupId::of_key(KEYS[0])]))]),
         false => BTreeMap::new(),
     };
-    let settings = settings(nodes, times, failback, groups, pings);
-    Ok((Cluster::new(settings, Identity { uuid: uuid(0), generation, chance: 0, known, unstopped }, BORN), times[0]))
+    let folder = ThirdVoice::Folder { name: "dir:/nas".into(), look_every: Duration::from_secs(2) };
+    let voice = match count {
+        2 => bytes.choose(&[None, None, Some(ThirdVoice::Machine(name(NAMES[2]))), Some(folder)])?.clone(),
+        _ => (count == 3).then_some(ThirdVoice::Node),
+    };
+    let third = voice.map(|voice| Third { voice, digest: 7 });
+    let agreed = Agreed { number: bytes.int_in_range(0..=4)?, ..Agreed::default() };
+    let settings = Settings { third, ..settings(nodes, times, failback, groups, pings) };
+    let identity = Identity { uuid: uuid(0), generation, chance: 0, known, unstopped, agreed };
+    Ok((Cluster::new(settings, identity, BORN), times[0]))
 }
 
 fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<GroupSettings> {
@@ -88,6 +97,7 @@ fn settings(
         outside: true,
         pulse: true,
         deadping: deadtime,
+        third: None,
         digest: 0x1234_5678,
     }
 }
@@ -109,8 +119,8 @@ pub fn running() -> Cluster {
     };
     let groups = vec![group(KEYS[0]), group(KEYS[1])];
     let settings = settings(nodes, [200, 500, 1_000, 5_000], Failback::On, groups, 1);
-    let identity =
-        Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known: Vec::new(), unstopped: BTreeMap::new() };
+    let (known, unstopped, agreed) = Default::default();
+    let identity = Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known, unstopped, agreed };
     let mut node = Cluster::new(settings, identity, BORN);
     node.handle(BORN, Input::HandsUp { found: ids.map(|id| (id, Condition::Stopped)).to_vec() });
     while !matches!(node.poll(), Output::SleepUntil(_)) {}

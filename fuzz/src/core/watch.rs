@@ -63,6 +63,8 @@ impl Watch {
             | Output::RememberPause { .. }
             | Output::RememberPeer { .. }
             | Output::RememberGaps { .. }
+            | Output::RememberRule { .. }
+            | Output::Withhold { .. }
             | Output::SleepUntil(_) => {}
         }
     }

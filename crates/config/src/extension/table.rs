@@ -91,6 +91,12 @@ pub const EXTENSIONS: &[Extension] = &[
     ),
     free(
         Place::HaCf,
+        "witness",
+        "#@ witness ssh:ha@nas/ha",
+        "the third voice of a pair, so that no split makes two owners: a machine (`pi`, `pi 10.1.0.9`), or a folder (`ssh:USER@HOST/FOLDER`, `dir:/FOLDER`, `s3:https://HOST/BUCKET/FOLDER`)",
+    ),
+    free(
+        Place::HaCf,
         "web",
         "#@ web 192.168.1.1:6940 192.168.1.2:6940",
         "the page for browsers is served there, by a process without rights; a port alone, or nothing: for this machine only",
@@ -121,6 +127,12 @@ pub const EXTENSIONS: &[Extension] = &[
         "what cannot be stopped blocks its group on all nodes; `ignore`: it counts as stopped, which destroys data on a shared disk",
     ),
     free(Place::Group, "name", "#@ name=web", "a name for people, by which commands know the group too"),
+    free(
+        Place::Group,
+        "nodes",
+        "#@ nodes=alpha,beta",
+        "where the group may run, best first, its home before all; otherwise all nodes in the order of ha.cf",
+    ),
     free(Place::Group, "retries", "#@ retries=2/5m", "as in ha.cf, for this group"),
     free(
         Place::Group,

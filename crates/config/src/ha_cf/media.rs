@@ -41,7 +41,7 @@ impl Parser<'_> {
     fn udpport(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
         let Some(value) = self.last(directive, values) else { return };
         let Some(port) = self.port_number(value) else { return };
-        self.port = port;
+        self.file.port = port;
         // Media before it that have this port already lose nothing.
         let other = |m: &Medium| match m {
             Medium::Bcast { port: used, .. } | Medium::Ucast { port: used, .. } | Medium::Ucast6 { port: used, .. } => {
@@ -110,7 +110,7 @@ impl Parser<'_> {
         }
         for value in values {
             if let Some(device) = self.device(value, true) {
-                self.add(Medium::Bcast { device, port: self.port }, value.span.clone());
+                self.add(Medium::Bcast { device, port: self.file.port }, value.span.clone());
             }
         }
     }
@@ -206,7 +206,7 @@ impl Parser<'_> {
             return;
         }
         self.wrong_network(&device, host);
-        let (host, port) = (host.text.clone(), self.port);
+        let (host, port) = (host.text.clone(), self.file.port);
         let medium = if six { Medium::Ucast6 { device, host, port } } else { Medium::Ucast { device, host, port } };
         self.add(medium, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));
     }

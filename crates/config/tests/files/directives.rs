@@ -112,7 +112,11 @@ fn faults_and_their_places() {
         // It is an address of haresources, wherever that is at the moment.
         ("ucast eth0 192.168.1.236", &["warning beats-to-service-address ha.cf:1:1"]),
         ("ping 192.168.1.236", &["warning ping-service-address ha.cf:1:6"]),
-        ("node one two\nnode three", &["warning more-than-two-nodes ha.cf:2:6"]),
+        ("node one two\nnode three", &["warning more-than-two-nodes ha.cf:10:6"]),
+        ("node three", &[]),
+        ("#@ witness pi", &[]),
+        ("#@ witness alpha", &["error bad-witness ha.cf:1:4"]),
+        ("#@ witness pi\nnode three", &["error bad-witness ha.cf:1:4"]),
         ("ucast eth0 172.16.0.2", &[]),
         ("bcast eth1\nudpport 694", &[]),
         ("bcast eth1\nudpport 695", &["warning too-late ha.cf:2:1"]),

@@ -18,15 +18,19 @@ impl Cluster {
     /// anything is said that could sound like "running". During maintenance they are here all the same, and nobody takes over.
     pub(crate) fn lapsed(&mut self) {
         for index in 0..self.groups.len() {
-            if self.outlasts_lapse(self.groups[index].settings.id) {
-                continue;
+            if !self.outlasts_lapse(self.groups[index].settings.id) {
+                self.give_up(index, &Move::Lapsed);
             }
-            if self.groups[index].here().runs() {
-                let step = self.groups[index].release(&Move::Lapsed, None, self.clock.now);
-                self.carry_out(index, step);
-            }
-            self.lose_addresses(index);
         }
+    }
+
+    /// Another node may have the group: its addresses go first, and then the rest.
+    pub(crate) fn give_up(&mut self, index: usize, reason: &Move) {
+        if self.groups[index].here().runs() {
+            let step = self.groups[index].release(reason, None, self.clock.now);
+            self.carry_out(index, step);
+        }
+        self.lose_addresses(index);
     }
 
     /// What is being stopped in good order may turn out to run elsewhere by now: this node stood still, or was cut off. Without

@@ -30,6 +30,7 @@ impl Cluster {
             let stale = self.clock.stalls.draining && self.groups[index].here() == ClaimState::Stopping;
             let condition = if stale && condition != Condition::Stopped { Condition::Partial } else { condition };
             let untouched = self.is_maintained(id);
+            self.give_up_if_withheld(index);
             let step = self.groups[index].found(condition, untouched, self.clock.now);
             self.carry_out(index, step);
         }
@@ -41,6 +42,7 @@ impl Cluster {
         }
         self.life.hands.up = false;
         self.media.outside.forget();
+        self.voices.lose_hands();
         for group in &mut self.groups {
             group.job = None;
             group.warm.forget();

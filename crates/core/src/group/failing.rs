@@ -31,6 +31,7 @@ impl Cluster {
         if !self.life.hands.up {
             return;
         }
+        self.give_up_if_withheld(index);
         let group = &self.groups[index];
         if group.is_free() {
             // While its warm services are being started or stopped, that mends it.

@@ -44,16 +44,24 @@ pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Pee
     }
 }
 
-/// Among several a silent one keeps all others from taking anything (safety.rs): what is let go would run nowhere.
+/// Among several without a majority a silent one keeps all others from taking anything (safety.rs): what is let go would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     let silent = |peer: &Peer| matches!(peer.presence, Presence::NeverHeard | Presence::Dead(_));
-    !cluster.settings.is_pair() && cluster.peers.values().any(silent)
+    !cluster.judges_silence() && cluster.peers.values().any(silent)
 }
 
 /// The best living node but this one that may take the group.
 pub(crate) fn successor(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     let fit = |name: &&NodeName| cluster.peers.get(*name).is_some_and(|p| p.would_take(group.settings.id));
     group.settings.nodes.iter().find(fit).filter(|_| !nobody_may_take(cluster)).cloned()
+}
+
+/// Would the group come to this node if that peer were gone? Of three nodes only that one asks the wire for it: two that ask
+/// take each other for its owner.
+pub(crate) fn is_next(group: &Group, gone: &Peer, cluster: &Cluster) -> bool {
+    let (me, id) = (&cluster.settings.me, group.settings.id);
+    let takes = |node: &&NodeName| **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id));
+    cluster.settings.is_pair() || group.settings.nodes.iter().find(takes) == Some(me)
 }
 
 /// Rules for a holder, the strongest first.

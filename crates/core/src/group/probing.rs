@@ -5,9 +5,10 @@
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::fastdead::EXAMINED;
+use crate::group::{Group, placement};
 use crate::names::GroupId;
 use crate::output::{Event, Output};
-use crate::peer::{Presence, verdict_time};
+use crate::peer::{Peer, Presence, verdict_time};
 use crate::question::{Known, Probing, Question, Wire};
 use crate::time::{Moment, ms};
 use std::time::Duration;
@@ -20,7 +21,7 @@ fn spans(limit: Duration) -> (Duration, Duration) {
     (span, span + span / 3)
 }
 
-/// The rounds in which the wire is asked for what the only other node may have left.
+/// The rounds in which the wire is asked for what a silent node may have left.
 #[derive(Debug, Clone, Copy)]
 struct Rounds {
     span: Duration,
@@ -52,11 +53,10 @@ impl Cluster {
     }
 
     fn rounds(&self) -> Rounds {
-        let only = self.partner();
-        if let Some(since) = only.and_then(|peer| self.asks_wire_from(peer)) {
+        if let Some(since) = self.judged().filter_map(|peer| self.asks_wire_from(peer)).min() {
             return Rounds { span: EXAMINED, first: First::At(since) };
         }
-        let early = only.and_then(|peer| self.early_limit(peer).ok()).map(|early| early.after);
+        let early = self.judged().filter_map(|peer| self.early_limit(peer).ok()).map(|early| early.after).min();
         let (span, before) = spans(early.unwrap_or(self.deadtime()));
         Rounds { span, first: First::Before(before, early) }
     }
@@ -67,7 +67,7 @@ impl Cluster {
         heeds && matches!(self.wire(index), Known::Said(Wire::Answered { .. }))
     }
 
-    /// Since when the only other node is suspected of being dead, if it is and this node would take that group.
+    /// Since when another node is suspected of being dead, if it is and this node would take that group.
     fn suspected_since(&self, index: usize, rounds: Rounds) -> Option<Moment> {
         let group = self.groups.get(index)?;
         if self.asks_for_leftover(index) && group.settings.probe != Probing::Off && self.life.hands.up {
@@ -86,14 +86,20 @@ impl Cluster {
         if group.here() == ClaimState::Want && self.peers.values().any(|p| p.passes_over(group.settings.id)) {
             return Some(self.clock.now);
         }
-        // With more than two nodes silence is no ground, whatever the wire says.
-        let peer = self.partner()?;
+        self.judged().filter_map(|peer| self.suspects(peer, group, rounds)).min()
+    }
+
+    fn suspects(&self, peer: &Peer, group: &Group, rounds: Rounds) -> Option<Moment> {
         let timing = self.settings.timing;
+        let wishes = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
+        let goes_first = |other: &Peer| wishes(other) && placement::goes_first(&group.settings, self, other);
         let doubted = || !self.counts_alone(peer);
         match (peer.presence, verdict_time(peer, timing)) {
             (Presence::Left, _) if group.here() == ClaimState::Want && doubted() => Some(self.clock.now),
-            (Presence::Dead(_), _) if group.here() == ClaimState::Want => Some(self.clock.now),
-            (_, Some(limit)) => Some(match rounds.first {
+            (Presence::Dead(_), _) if group.here() == ClaimState::Want && !self.peers.values().any(goes_first) => {
+                Some(self.clock.now)
+            }
+            (_, Some(limit)) if placement::is_next(group, peer, self) => Some(match rounds.first {
                 First::At(since) => since,
                 First::Before(_, None) => peer.heard.silence.reaches(limit - spans(limit).1),
                 First::Before(before, Some(early)) => peer.heard.silence.reaches(early - before),

@@ -25,12 +25,12 @@ const BEATS_OUTSIDE: u32 = 2;
 pub(crate) struct Outreach {
     pub(crate) ours: u16,
     pub(crate) theirs: u16,
-    pub(crate) of: Witness,
+    pub(crate) of: Host,
 }
 
 /// The kind of host that was asked. Of routers and neighbours any one counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Witness {
+pub(crate) enum Host {
     Pings,
     Router,
     Neighbours,
@@ -43,23 +43,23 @@ impl Outreach {
 
     pub(crate) fn reason(self) -> Move {
         match self.of {
-            Witness::Pings => Move::Unreached { ours: self.ours, theirs: self.theirs },
-            Witness::Router | Witness::Neighbours => Move::CutOff,
+            Host::Pings => Move::Unreached { ours: self.ours, theirs: self.theirs },
+            Host::Router | Host::Neighbours => Move::CutOff,
         }
     }
 
     /// No longer is it borne, however often the group was moved for it. Where nobody is answered nobody is served either; of ping
     /// nodes only some are missed.
     pub(crate) fn borne(self, keepalive: Duration) -> Duration {
-        if self.of == Witness::Pings { Duration::MAX } else { self.lasting(keepalive) }
+        if self.of == Host::Pings { Duration::MAX } else { self.lasting(keepalive) }
     }
 
     /// The least time that it must last.
     pub(crate) fn lasting(self, keepalive: Duration) -> Duration {
         match self.of {
-            Witness::Pings => keepalive * BEATS,
-            Witness::Router => ROUTER_LASTS.max(keepalive * BEATS_OUTSIDE),
-            Witness::Neighbours => NEIGHBOURS_LAST.max(keepalive * BEATS_OUTSIDE),
+            Host::Pings => keepalive * BEATS,
+            Host::Router => ROUTER_LASTS.max(keepalive * BEATS_OUTSIDE),
+            Host::Neighbours => NEIGHBOURS_LAST.max(keepalive * BEATS_OUTSIDE),
         }
     }
 }
@@ -68,7 +68,7 @@ impl Cluster {
     /// As far as it is known of both.
     pub(crate) fn outreach(&self, peer: &Peer, group: &Group) -> Option<Outreach> {
         if let Some(ours) = self.pings.count() {
-            return Some(Outreach { ours, theirs: peer.reached()?, of: Witness::Pings });
+            return Some(Outreach { ours, theirs: peer.reached()?, of: Host::Pings });
         }
         self.seen_by(peer, group)
     }
@@ -98,7 +98,7 @@ impl Cluster {
 
     /// A person wants the group here, even if another node reaches more ping nodes. Where nobody finds it no person is obeyed.
     pub(crate) fn accept_reach(&mut self, index: usize) {
-        let ahead = placement::ahead(&self.groups[index], self).filter(|(_, outreach)| outreach.of == Witness::Pings);
+        let ahead = placement::ahead(&self.groups[index], self).filter(|(_, outreach)| outreach.of == Host::Pings);
         if let Some((_, outreach)) = ahead {
             self.groups[index].reach.accept(outreach.more());
         }
@@ -115,7 +115,7 @@ impl Cluster {
         match ours.cmp(&theirs) {
             Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),
             // No operator is obeyed who sends it where nobody on its network is reached; it was given before that was known.
-            Ordering::Less if of == Witness::Pings => reach.accept(theirs - ours),
+            Ordering::Less if of == Host::Pings => reach.accept(theirs - ours),
             // One without carrier reaches nobody either.
             Ordering::Greater | Ordering::Less | Ordering::Equal => {}
         }

@@ -3,6 +3,7 @@
 
 mod doubt;
 mod ground;
+mod proof;
 
 pub(crate) use doubt::Doubt;
 
@@ -10,13 +11,14 @@ use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::group::Group;
 use crate::group::placement;
-use crate::group::reaching::{Outreach, Witness};
+use crate::group::reaching::{Host, Outreach};
 use crate::input::Refusal;
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::peer::{Dialect, Peer, Presence};
 use crate::question::{Known, Probing, Wire};
 use crate::status::Verdict;
 use crate::time::Moment;
+use crate::vote::Rule;
 use std::time::Duration;
 
 /// Proof that a group may be taken. Cannot be made outside this module, is not `Clone`, and is used up by the start.
@@ -24,6 +26,8 @@ use std::time::Duration;
 pub(crate) struct SafeToTake {
     group: GroupId,
     ground: Ground,
+    /// The voice that counts the silent node out.
+    seconded: Option<String>,
 }
 
 /// Why it is safe. The later ones say more, so the greatest of all nodes goes into the record.
@@ -37,7 +41,7 @@ pub(crate) enum Ground {
     Released { by: NodeName, because: Because },
     /// It is here since before, its address never expired, and no other machine has that: somebody is not heard yet.
     NeverGone { unheard: NodeName },
-    /// Two nodes, the other one silent on all media, and we are not the isolated one.
+    /// The other one is silent on all media, and we are not the isolated one.
     TwoNodeRule { silent: NodeName, wire: Asked },
     /// Two nodes, a cable to the other one went dead, and nothing of it answers.
     PowerCut { dead: NodeName, cable: LinkName },
@@ -100,11 +104,14 @@ impl<'a> Case<'a> {
 /// The first doubt found, in the order of names.
 pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
     let case = Case::of(cluster, index, cluster.groups[index].wished_at());
+    if let Some(ground) = case.released_past_a_silent_node() {
+        return case.leased(ground, None);
+    }
     let mut ground = Ground::Free;
     for peer in cluster.peers.values() {
         ground = ground.max(case.examine(peer)?);
     }
-    Ok(SafeToTake { group: case.group.settings.id, ground })
+    case.conclude(ground)
 }
 
 /// May what is here since before this daemon stay? That is no start, but somebody may have taken it meanwhile. Each node that is
@@ -137,10 +144,33 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
         };
         ground = ground.max(found);
     }
-    Ok(SafeToTake { group: id, ground })
+    case.conclude(ground)
 }
 
 impl Case<'_> {
+    /// Where a third voice counts, no ground is enough without it.
+    fn conclude(&self, ground: Ground) -> Result<SafeToTake, Doubt> {
+        let (cluster, mut seconded) = (self.cluster, None);
+        for peer in cluster.peers.values().filter(|peer| cluster.gone_since(peer).is_some()) {
+            seconded = cluster.vote_on(peer)?;
+        }
+        self.leased(ground, seconded)
+    }
+
+    fn leased(&self, ground: Ground, seconded: Option<String>) -> Result<SafeToTake, Doubt> {
+        let safe = SafeToTake { group: self.group.settings.id, ground, seconded };
+        if self.cluster.may_start() { Ok(safe) } else { Err(Doubt::AsksVoice) }
+    }
+
+    /// Two of three nodes pass a group between them as a pair does. The silent one could only take it by the vote of one of them.
+    fn released_past_a_silent_node(&self) -> Option<Ground> {
+        let (cluster, mut peers) = (self.cluster, self.cluster.peers.values());
+        let silent = peers.clone().find(|peer| matches!(peer.presence, Presence::Dead(_)))?;
+        let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == Rule::Majority)?;
+        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, Ground::Released { .. }));
+        ground.filter(|_| cluster.misses_too(giver, silent) && !silent.is_blocked(self.group.settings.id))
+    }
+
     fn examine(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let (cluster, name) = (self.cluster, || peer.name.clone());
         // A stop that failed outlives the node's voice: silence does not make the leftover go away. A person may know better.
@@ -157,9 +187,9 @@ impl Case<'_> {
             return Err(Doubt::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == Presence::Left;
-        let several = !cluster.settings.is_pair();
+        let several = !cluster.judges_silence();
         // What came back since and cannot be believed, or is not heard at all, may have taken it.
-        if left && (several || cluster.counts_alone(peer)) {
+        if left && (!cluster.settings.is_pair() || cluster.counts_alone(peer)) {
             return Ok(Ground::Left { node: name() });
         }
         if several {
@@ -329,54 +359,8 @@ fn because(peer: &Peer, fitness: Fitness, group: &Group, cluster: &Cluster) -> B
         Fitness::Unable => Because::Planned,
         Fitness::Fit => match behind {
             None => Because::Planned,
-            Some(Outreach { of: Witness::Pings, .. }) => Because::Unreached,
+            Some(Outreach { of: Host::Pings, .. }) => Because::Unreached,
             Some(_) => Because::CutOff,
         },
-    }
-}
-
-impl SafeToTake {
-    /// The node that released it to this one, if that is the ground.
-    pub(crate) fn releaser(&self) -> Option<&NodeName> {
-        match &self.ground {
-            Ground::Released { by, .. } => Some(by),
-            _ => None,
-        }
-    }
-    /// The same, if what it gave was sound there.
-    pub(crate) fn giver(&self) -> Option<&NodeName> {
-        let sound = matches!(self.ground, Ground::Released { because, .. } if because.is_planned());
-        self.releaser().filter(|_| sound)
-    }
-    /// Its giver was asked for it by a person: nothing is amiss there.
-    pub(crate) fn is_by_hand(&self) -> bool {
-        matches!(self.ground, Ground::Released { because: Because::Planned, .. })
-    }
-    /// Its giver found that this node reaches more.
-    pub(crate) fn is_for_reach(&self) -> bool {
-        matches!(self.ground, Ground::Released { because: Because::Unreached | Because::CutOff, .. })
-    }
-    pub(crate) fn group(&self) -> GroupId {
-        self.group
-    }
-    pub(crate) fn ground(&self) -> &Ground {
-        &self.ground
-    }
-    /// The node without which it would not be safe, whatever became of that one.
-    pub(crate) fn from(&self) -> Option<&NodeName> {
-        match &self.ground {
-            Ground::Free => None,
-            Ground::Left { node } | Ground::Unread { node, .. } | Ground::Vouched { node, .. } => Some(node),
-            Ground::Released { by, .. } => Some(by),
-            Ground::NeverGone { unheard } => Some(unheard),
-            Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. } => Some(silent),
-        }
-    }
-    /// The node whose silence it rests on.
-    pub(crate) fn silent(&self) -> Option<&NodeName> {
-        match &self.ground {
-            Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. } => Some(silent),
-            _ => None,
-        }
     }
 }

@@ -62,6 +62,7 @@ impl Cluster {
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
             None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
+            None if group.is_free() && self.is_half_deaf() => Fitness::Unable,
             None => Fitness::Fit,
         }
     }
@@ -83,7 +84,8 @@ impl Cluster {
         let keeps = |peer: &Peer| match peer.presence {
             Presence::Left => false,
             Presence::Alive { .. } => peer.is_old() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
-            Presence::NeverHeard | Presence::Dead(_) => true,
+            Presence::NeverHeard => true,
+            Presence::Dead(_) => !self.judges_silence(),
         };
         let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
         if fitness == Fitness::Fit && held && self.peers.values().any(keeps) { Fitness::Unable } else { fitness }

@@ -58,7 +58,7 @@ impl Group {
     /// Starts it here. The proof is used up.
     pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: Hold, now: Moment) -> Step {
         debug_assert_eq!(proof.group(), self.settings.id);
-        let (why, with) = (proof.ground().to_string(), proof.giver().cloned());
+        let (why, with) = (proof.why(), proof.giver().cloned());
         self.epochs.known = self.epochs.known.max(highest_epoch).saturating_add(1);
         self.epochs.held = self.epochs.known;
         self.others.elders.clear();
@@ -78,7 +78,7 @@ impl Group {
         now: Moment,
     ) -> Step {
         debug_assert_eq!(proof.group(), self.settings.id);
-        let why = format!("kept as it ran on while the daemon was started anew: {}", proof.ground());
+        let why = format!("kept as it ran on while the daemon was started anew: {}", proof.why());
         // Nothing was started: the epoch is that of the start before.
         self.epochs.known = self.epochs.known.max(highest_epoch);
         let in_part = self.leftover().is_some_and(|leftover| leftover.in_part);

@@ -42,6 +42,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         pulse: false,
         deadping: ms(10_000),
         digest: 7,
+        third: None,
     };
     let mut guard = Guard::new(&settings, known);
     guard.note(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Stopped)] });

@@ -1,5 +1,5 @@
 //! The word of one peer in one life of it: how far it was heard, and what it said last of each group.
-//! Not here: which life counts (witness.rs).
+//! Not here: which life counts (speaker.rs).
 
 use crate::beat::{Beat, ClaimState};
 use crate::message::{Body, Hold, Message};

@@ -4,6 +4,7 @@
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, NodeName, Sequence, Uuid};
 use crate::time::Moment;
+use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,6 +23,8 @@ pub struct Identity {
     /// Groups that each peer could not stop by what it said last: something of them may run there still.
     #[serde(default)]
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
+    #[serde(default)]
+    pub agreed: Agreed,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -51,6 +51,9 @@ impl Cluster {
                 if answer.is_none() {
                     self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == Presence::NeverHeard);
                 }
+                if !matches!(answer, Some(Answer::Refused { .. })) {
+                    self.vouch();
+                }
                 answer
             }
             Ask::Move { group, node } => order_move(self, id, &group, node),

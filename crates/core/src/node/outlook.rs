@@ -5,7 +5,7 @@
 use crate::beat::{Outlook, Seen};
 use crate::cluster::Cluster;
 use crate::group::Group;
-use crate::group::reaching::{Outreach, Witness};
+use crate::group::reaching::{Host, Outreach};
 use crate::names::LinkName;
 use crate::output::Output;
 use crate::peer::Peer;
@@ -102,8 +102,8 @@ impl Cluster {
         }
         let outreach =
             |of| move |(ours, theirs): (bool, bool)| Outreach { ours: ours.into(), theirs: theirs.into(), of };
-        let routers = routers.map(outreach(Witness::Router));
+        let routers = routers.map(outreach(Host::Router));
         let answered = routers.filter(|outreach| outreach.ours + outreach.theirs > 0);
-        answered.or(neighbours.map(outreach(Witness::Neighbours))).or(routers)
+        answered.or(neighbours.map(outreach(Host::Neighbours))).or(routers)
     }
 }

@@ -132,6 +132,7 @@ fn here(cluster: &Cluster, index: usize) -> Progress {
         (_, ClaimState::Want) if cluster.is_kept_off_by_wire(index) => {
             Progress::Failed(group.account.refusal.clone().unwrap_or_else(|| "another machine has its address".into()))
         }
+        (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => Progress::Failed(doubt.to_string()),
         _ if cluster.old_peer().is_some() && !heartbeat::may_come(cluster, index) => {
             Progress::Failed("the other node did not give it (see its log); nothing has changed".into())
         }

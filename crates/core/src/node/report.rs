@@ -33,6 +33,7 @@ pub(crate) fn status(cluster: &Cluster) -> Status {
         pings: cluster.settings.pings.iter().filter_map(|n| cluster.pings.status(n, cluster.clock.now)).collect(),
         groups: (0..cluster.groups.len()).filter_map(|i| group(cluster, i)).collect(),
         maintenance: cluster.maintenance_status(),
+        voices: cluster.voices_status(),
     }
 }
 

@@ -146,7 +146,10 @@ impl Cluster {
         let deadtime = self.deadtime();
         // An unheard peer may live all the same, and waits for its dead time.
         let (since, wait) = said.map_or((self.voice.last_said, deadtime), |at| (at, within.max(deadtime)));
-        let lifetime_s = lifetime_s(wait).max(if said.is_none() { NEXT_COMES_WITHIN_S } else { 0 });
+        // With a third voice, one that was not asked may take over as soon as the lease is over.
+        let lease = self.lease_from().filter(|_| said.is_none());
+        let since = lease.map_or(since, Option::unwrap_or_default);
+        let lifetime_s = lifetime_s(wait).max(if said.is_none() && lease.is_none() { NEXT_COMES_WITHIN_S } else { 0 });
         let names: Vec<&str> = self.peers.values().filter(|p| p.is_alive()).map(|p| p.name.as_str()).collect();
         let who = match names.as_slice() {
             [] => "no other node is alive to wait".to_owned(),

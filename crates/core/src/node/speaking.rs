@@ -1,7 +1,8 @@
 //! What this node says and when: beats on time, at once after a change, faster while somebody must answer.
 //! Not here: bytes and media.
 
-use crate::beat::{BEAT_VERSION, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITHOUT_PINGS, Beat, ClaimState, Hears};
+use crate::beat::{BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS};
+use crate::beat::{Beat, ClaimState, Hears};
 use crate::cluster::Cluster;
 use crate::input::Input;
 use crate::message::{Body, Message};
@@ -46,7 +47,7 @@ impl Cluster {
     }
 
     fn has_to_speak(&mut self) -> bool {
-        let hurry_at = self.hurry_at();
+        let hurry_at = self.hurry_at().into_iter().chain(self.ask_voices_at()).min();
         self.voice.has_to_speak(self.keepalive(), hurry_at, &self.clock)
     }
 
@@ -54,6 +55,7 @@ impl Cluster {
         let sequence = self.voice.next_beat_number(self.keepalive(), self.clock.now);
         self.groups.iter_mut().for_each(|group| group.state.is_said(sequence));
         self.note_hurried();
+        self.voices.note_said(sequence, self.clock.now);
         self.note_restart_said(sequence);
         let body = Body::Status {
             state: self.life.state,
@@ -85,9 +87,10 @@ impl Cluster {
             Some(Hears { node: p.name.clone(), generation: p.life.generation?, sequence: p.life.heard_up_to() })
         };
         let (pings, back_within_ms, waits) = (self.pings.count(), self.back_within_ms(), self.waits());
-        let (outlook, maintenance) = (self.outlook(), self.pause());
+        let (outlook, maintenance, vote) = (self.outlook(), self.pause(), self.voices.word());
         let version = match pings {
-            _ if outlook.is_some() || maintenance.is_some() => BEAT_VERSION,
+            _ if vote.is_some() => BEAT_WITH_VOTE,
+            _ if outlook.is_some() || maintenance.is_some() => BEAT_WITH_OUTLOOK,
             _ if back_within_ms.is_some() || !waits.is_empty() => BEAT_WITH_RESTART,
             Some(_) => BEAT_WITH_PINGS,
             None => BEAT_WITHOUT_PINGS,
@@ -99,6 +102,7 @@ impl Cluster {
             waits,
             outlook,
             maintenance,
+            vote,
             configuration: self.settings.digest,
             stalled_ms: ms32(self.clock.stalls.lately(self.clock.now)),
             leaving: self.life.is_leaving(),

@@ -13,6 +13,7 @@ use crate::peer::lives::Freshness;
 use crate::peer::verdict;
 use crate::peer::{Dialect, Peer, Presence};
 use crate::time::ms;
+use crate::vote::ThirdVoice;
 use std::sync::Arc;
 
 impl Cluster {
@@ -20,6 +21,10 @@ impl Cluster {
     pub(crate) fn heard(&mut self, link: &LinkName, message: Message) -> bool {
         if message.from == self.settings.me {
             self.heard_own_name(&message);
+            return true;
+        }
+        if matches!(self.third_voice(), Some(ThirdVoice::Machine(witness)) if *witness == message.from) {
+            self.heard_witness(&message);
             return true;
         }
         if !self.peers.contains_key(&message.from) {
@@ -171,6 +176,7 @@ impl Cluster {
         // Half its pace, so that each repetition of a wish counts although the two clocks beat at different moments.
         let again = self.clock.now.since(self.voice.last_said) >= self.hurried() / 2;
         let beat = beat.map(|beat| self.without_questions(from, beat));
+        let asked = beat.as_ref().is_some_and(|beat| self.asks_for_answer(beat));
         let Some(peer) = self.peers.get_mut(from) else { return };
         let changed = std::mem::replace(&mut peer.state, state) != state;
         peer.life.dialect = if beat.is_some() { Dialect::Claims } else { Dialect::Heartbeat };
@@ -182,7 +188,7 @@ impl Cluster {
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
         let about_us = beat.as_ref().and_then(|b| b.hears.iter().find(|h| h.node == self.settings.me).cloned());
         (peer.life.beat, peer.life.beat_number) = (beat, number);
-        if urgent {
+        if urgent || asked {
             self.voice.speak_now();
         }
         if changed {
@@ -228,7 +234,7 @@ impl Cluster {
 
     /// A peer knows a later life of ours than we do: our state was lost or the clock is wrong, and it would refuse
     /// everything we say. We step past what it knows.
-    pub(super) fn outlive(&mut self, hears: &Hears) {
+    pub(crate) fn outlive(&mut self, hears: &Hears) {
         let ours = (self.life.identity.generation, self.voice.said);
         if (hears.generation, hears.sequence) <= ours {
             return;
@@ -237,6 +243,7 @@ impl Cluster {
         let Some(generation) = hears.generation.0.checked_add(1).map(Generation) else { return };
         self.life.identity.generation = generation;
         self.life.outlived = true;
+        self.voices.forget_said();
         self.voice.begin_life(before_first(self.life.identity.uuid, generation, self.life.identity.chance));
         self.clock.stalls.woke = self.clock.stalls.woke.map(|(at, _)| (at, Sequence(self.voice.said.0 + 1)));
         for peer in self.peers.values_mut() {

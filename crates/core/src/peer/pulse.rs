@@ -7,7 +7,7 @@ use crate::cluster::Cluster;
 use crate::fastdead::EXAMINED;
 use crate::group::Group;
 use crate::message::{Body, Message};
-use crate::names::LinkName;
+use crate::names::{LinkName, NodeName};
 use crate::output::Output;
 use crate::peer::{Examination, Peer, Pulsing, Silence, Stop};
 use crate::pulse::{Echo, Protocol};
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 impl Cluster {
     /// Would this node take something of that peer before deadtime? A Heartbeat says no claims and is left out: it would not
-    /// let go at once when it wakes.
+    /// let go at once when it wakes. With a third voice a holder takes the pulse too, to notice as soon as the others that it is cut off.
     fn wants_pulse(&self, peer: &Peer) -> bool {
         let able = self.settings.pulse && self.life.hands.up && !self.life.is_leaving() && !peer.is_leaving();
         let sooner = Protocol::Icmp.pace().period * 2 + EXAMINED < self.deadtime() && self.sign_floor(peer).is_ok();
@@ -26,40 +26,41 @@ impl Cluster {
         let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
         let takes = |g: &Group| g.is_free() && !g.settings.once && peer.claim(g.settings.id).is_some_and(serves);
         let unprobed = |g: &Group| g.settings.probe != Probing::On && peer.holds(g.settings.id);
-        able && sooner && self.groups.iter().any(takes) && !self.groups.iter().any(unprobed)
+        let taker = || self.groups.iter().any(takes) && !self.groups.iter().any(unprobed);
+        able && sooner && (taker() || self.may_stand_back())
     }
 
-    /// How long a group may stay here without carrier, if the partner takes our pulse: it must be gone before that verdict.
+    /// How long a group may stay here without carrier, if a peer takes our pulse: it must be gone before that verdict.
     pub(crate) fn pulse_respite(&self, group: &Group) -> Option<Duration> {
         let taken = self.settings.pulse && !group.settings.once && group.settings.probe == Probing::On;
-        let floor = self.sign_floor(self.partner().filter(|peer| taken && !peer.is_old())?).ok()?;
+        let floor = self.judged().filter(|peer| taken && !peer.is_old()).find_map(|peer| self.sign_floor(peer).ok())?;
         let period = Protocol::Icmp.pace().period;
         Some((floor.max(period * 2 + EXAMINED) - period) * 3 / 4)
     }
 
-    /// Tells hands on which links to take the partner's pulse, whenever that changes.
+    /// Tells hands on which links to take the pulse of each peer, whenever that changes.
     pub(crate) fn ask_pulse(&mut self) {
-        let Some(peer) = self.partner() else { return };
-        let wanted = self.wants_pulse(peer);
-        let networks = peer.links.sights.iter().filter(|(link, sight)| wanted && sight.up && !is_line(link));
-        let links = networks.map(|(link, _)| link);
-        if links.clone().eq(&peer.pulse.links) {
-            return;
+        let changed = |peer: &Peer| {
+            let wanted = self.wants_pulse(peer);
+            let networks = peer.links.sights.iter().filter(|(link, sight)| wanted && sight.up && !is_line(link));
+            let links = networks.map(|(link, _)| link);
+            links.clone().ne(&peer.pulse.links).then(|| (peer.name.clone(), links.cloned().collect()))
+        };
+        let changes: Vec<(NodeName, Vec<LinkName>)> = self.peers.values().filter_map(changed).collect();
+        for (node, links) in changes {
+            if let Some(peer) = self.peers.get_mut(&node) {
+                // A dead peer may wake, and then its gap is learnt.
+                let stop = peer.pulse.stop.filter(|_| !peer.is_alive());
+                peer.pulse = Pulsing { links: links.clone(), answers: None, stop, open_gap: None };
+            }
+            self.outbox.push(Output::Question(Question::Pulse { node, links }));
         }
-        let (node, links): (_, Vec<_>) = (peer.name.clone(), links.cloned().collect());
-        if let Some(peer) = self.partner_mut() {
-            // A dead peer may wake, and then its gap is learnt.
-            let stop = peer.pulse.stop.filter(|_| !peer.is_alive());
-            peer.pulse = Pulsing { links: links.clone(), answers: None, stop, open_gap: None };
-        }
-        self.outbox.push(Output::Question(Question::Pulse { node, links }));
     }
 
-    pub(crate) fn heard_pulse(&mut self, echo: Echo) {
+    pub(crate) fn heard_pulse(&mut self, node: Option<&NodeName>, echo: Echo) {
         let now = self.clock.now;
-        let Some(Peer { pulse, gaps, .. }) = self.partner_mut().filter(|peer| !peer.pulse.links.is_empty()) else {
-            return;
-        };
+        let asked = |peer: &&mut Peer| node.is_none_or(|node| peer.name == *node) && !peer.pulse.links.is_empty();
+        let Some(Peer { pulse, gaps, .. }) = self.peers.values_mut().find(asked) else { return };
         match echo {
             Echo::Answers(protocol) => {
                 pulse.answers = Some(protocol);
@@ -77,13 +78,13 @@ impl Cluster {
         }
     }
 
-    /// The partner goes on in the same life, so it has survived the gap in its pulse. A gap is remembered only if more patience
+    /// A peer goes on in the same life, so it has survived the gap in its pulse. A gap is remembered only if more patience
     /// could have kept a group there. So it is not if it exceeded deadtime, if this node was the isolated one, if a serial line
-    /// bridged it, or if the partner gave its groups up by itself.
+    /// bridged it, or if the peer gave its groups up by itself.
     pub(super) fn learn_pulse_gap(&mut self, heard_on: &LinkName, message: &Message) {
         let (now, deadtime) = (self.clock.now, self.deadtime());
         let reconnected = self.media.reconnected;
-        let Some(peer) = self.partner_mut() else { return };
+        let Some(peer) = self.peers.get_mut(&message.from) else { return };
         let Some(stop) = peer.pulse.stop else { return };
         let gap = stop.silence.lasting(stop.over.unwrap_or(now));
         let isolated = matches!(stop.examination, Examination::Over(Pulse::None { witnessed: false } | Pulse::Unknown))

@@ -11,13 +11,14 @@
 //! Not here: what all signs need, the wire above all, and deadtime (verdict.rs); the arithmetic (fastdead.rs).
 
 use crate::cluster::Cluster;
-use crate::fastdead::{EXAMINED, LEARNT_S};
+use crate::fastdead::{EXAMINED, LEARNT_S, PROBE_PAUSE};
 use crate::names::LinkName;
 use crate::peer::{Cut, Dialect, Examination, Peer, Sight, Silence};
 use crate::pulse::Protocol;
 use crate::question::Pulse;
 use crate::status::Verdict;
 use crate::time::Moment;
+use crate::vote::Rule;
 use std::time::Duration;
 
 /// The last frame of a machine arrives at most this long after it lost its power.
@@ -118,6 +119,14 @@ fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     let stop = peer.pulse.stop.filter(|stop| stop.over.is_none())?;
     let suspected = Reading { ask_daemon: Some(stop.noticed), ..NOTHING };
     let end = stop.silence.reaches(peer.pulse_limit(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
+    // With a third voice the holder must have stood back by then. It lost us at most one question later than we lost it.
+    let backs = cluster.word_of(peer).filter(|_| cluster.rule() != Rule::Pair).map(|word| word.backs_ms);
+    if backs == Some(0) {
+        return Some(suspected);
+    }
+    let backed =
+        |ms: u32| stop.silence.reaches(stop.protocol.pace().period + Duration::from_millis(ms.into()) + PROBE_PAUSE);
+    let end = backs.map_or(end, |ms| end.max(backed(ms)));
     // A link of ours that came back since may be what was missing. After all were out, the switch gets a deadtime to settle.
     let steady = peer.heard.last.is_some_and(|heard| heard > cluster.media.reconnected)
         && cluster.media.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cluster.deadtime());
@@ -157,7 +166,10 @@ fn closed_port(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
 /// Its daemon was killed or hangs, and its kernel has removed the addresses (decision 14). A daemon that hangs may wake, so
 /// with a disk only deadtime counts.
 fn expiry(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
-    let expiry = floor.max(Duration::from_secs(cluster.settings.timing.address_lifetime_s()?.into()) + LATE);
+    let timing = cluster.settings.timing;
+    // With a third voice, a daemon that lives and is not heard has let go by then too.
+    let lease = if cluster.rule() == Rule::Pair { Duration::ZERO } else { timing.lease() };
+    let expiry = floor.max(Duration::from_secs(timing.address_lifetime_s()?.into()).max(lease) + LATE);
     let once = || cluster.groups.iter().any(|group| group.settings.once && peer.holds(group.settings.id));
     if expiry + EXAMINED >= cluster.deadtime() || peer.is_old() || !cluster.life.hands.up || once() {
         return None;
@@ -171,6 +183,10 @@ fn expiry(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
 
 /// It is silent for much longer than it ever was, on two media that do not fail together.
 fn long_silence(cluster: &Cluster, peer: &Peer) -> Result<Duration, Verdict> {
+    // A holder does not stand back for this one.
+    if cluster.rule() != Rule::Pair {
+        return Err(Verdict::NotEarlier);
+    }
     let observed = peer.gaps.observed();
     if observed.for_s < LEARNT_S {
         return Err(Verdict::Learning);

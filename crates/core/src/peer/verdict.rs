@@ -5,6 +5,7 @@ use super::signs::{Reading, Sign};
 use crate::cluster::Cluster;
 use crate::decision::Silent;
 use crate::fastdead::{EXAMINED, PROBE_PAUSE};
+use crate::group::placement;
 use crate::message::Body;
 use crate::names::NodeName;
 use crate::output::{Event, Output};
@@ -14,6 +15,7 @@ use crate::settings::Settings;
 use crate::status::Verdict;
 use crate::time::{Moment, ms};
 use crate::timing::Timing;
+use crate::vote::Rule;
 use std::time::Duration;
 
 /// This many questions to a daemon follow each other closely, and at most fifty more until deadtime. A serial line holds no more,
@@ -31,7 +33,6 @@ pub(crate) struct Early {
 }
 
 impl Settings {
-    /// Only in a pair may a node act on a silence by itself. Among more nodes a third one may still hear the silent one.
     pub(crate) fn is_pair(&self) -> bool {
         self.nodes.len() == 2
     }
@@ -47,10 +48,20 @@ impl Cluster {
         self.peers.values_mut().next().filter(|_| self.settings.is_pair())
     }
 
+    /// In a pair a node may act on a silence. Among more nodes a third one may still hear the silent one, so it takes a majority.
+    pub(crate) fn judges_silence(&self) -> bool {
+        self.settings.is_pair() || self.rule() == Rule::Majority
+    }
+
+    /// The peers on whose silence this node may act.
+    pub(crate) fn judged(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|_| self.judges_silence())
+    }
+
     /// The least silence before a sign counts against a peer, or why none counts.
     pub(super) fn sign_floor(&self, peer: &Peer) -> Result<Duration, Verdict> {
         let floor = self.settings.timing.fastdead().floor().ok_or(Verdict::Off)?;
-        if !self.settings.is_pair() || !peer.is_alive() {
+        if !self.judges_silence() || !peer.is_alive() {
             return Err(Verdict::NoUse);
         }
         if peer.away.is_some() {
@@ -63,6 +74,11 @@ impl Cluster {
     fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (Sign, Reading)>, Verdict> {
         let floor = self.sign_floor(peer)?;
         Ok(Sign::ALL.into_iter().map(move |sign| (sign, sign.read(self, peer, floor))))
+    }
+
+    /// Since when a cable or the pulse speaks against a living peer.
+    pub(crate) fn first_sign(&self, peer: &Peer) -> Option<Moment> {
+        self.signs(peer).ok()?.filter_map(|(_, read)| read.ask_daemon).min()
     }
 
     /// The verdict time in force for a living peer, or why it is deadtime.
@@ -80,9 +96,8 @@ impl Cluster {
         signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(Verdict::NotEarlier), Result::or)
     }
 
-    /// The verdict on the partner, if a sign gives one at this moment.
-    fn early_verdict(&self) -> Option<Verdict> {
-        let peer = self.partner()?;
+    /// The verdict on a peer, if a sign gives one at this moment.
+    fn early_verdict(&self, peer: &Peer) -> Option<Verdict> {
         let Early { verdict, after } = self.early_limit(peer).ok()?;
         let silence = if verdict == Verdict::Early { self.silent_from(peer) } else { peer.heard.silence };
         // A peer that speaks of a newer life is not silent.
@@ -91,23 +106,24 @@ impl Cluster {
         (due && self.wire_is_empty(peer)).then_some(verdict)
     }
 
-    /// It holds something that could be taken, and no machine answers for any address of that.
+    /// It holds something that this node would take, and no machine answers for any address of that.
     fn wire_is_empty(&self, peer: &Peer) -> bool {
         let old = peer.is_old();
         let held = |index: &usize| peer.holds(self.groups[*index].settings.id) || old && self.peer_has(*index);
         let silent = |index: usize| {
             self.groups[index].settings.probe == Probing::On && matches!(self.wire(index), Known::Said(Wire::Silent))
         };
-        let mut held = (0..self.groups.len()).filter(held).peekable();
+        let ours = |index: &usize| placement::is_next(&self.groups[*index], peer, self);
+        let mut held = (0..self.groups.len()).filter(held).filter(ours).peekable();
         held.peek().is_some() && held.all(silent)
     }
 
     /// Verdicts of silence, for peers and for their links.
     pub(crate) fn detect(&mut self) {
         self.try_candidates();
-        let (timing, early) = (self.settings.timing, self.early_verdict());
+        let timing = self.settings.timing;
         let verdict = |peer: &Peer| {
-            let limit = verdict_time(peer, timing)?;
+            let (limit, early) = (verdict_time(peer, timing)?, self.early_verdict(peer));
             let dead = self.clock.due(peer.heard.silence.reaches(limit)) || early.is_some();
             dead.then(|| (peer.name.clone(), early.or_else(|| self.early_limit(peer).err())))
         };
@@ -133,12 +149,16 @@ impl Cluster {
         }
     }
 
-    /// Has hands examine the partner's machine for each sign that calls for it.
+    /// Has hands examine a peer's machine for each sign that calls for it.
     pub(crate) fn ask_machine(&mut self) {
-        let signs = self.partner().and_then(|peer| self.signs(peer).ok()).into_iter().flatten();
-        let due = signs.filter(|(_, read)| read.ask_machine.is_some_and(|at| self.clock.due(at)));
-        for sign in due.map(|(sign, _)| sign).collect::<Vec<_>>() {
-            let Some(peer) = self.partner_mut() else { return };
+        let mut due = Vec::new();
+        for peer in self.judged() {
+            let signs = self.signs(peer).into_iter().flatten();
+            let signs = signs.filter(|(_, read)| read.ask_machine.is_some_and(|at| self.clock.due(at)));
+            due.extend(signs.map(|(sign, _)| (peer.name.clone(), sign)));
+        }
+        for (node, sign) in due {
+            let Some(peer) = self.peers.get_mut(&node) else { return };
             if let Some(examination @ Examination::Wanted) = sign.examination(peer) {
                 *examination = Examination::Running;
                 let question = Question::Examine { node: peer.name.clone(), span_ms: ms(EXAMINED) };
@@ -164,24 +184,23 @@ impl Cluster {
         self.signs(peer).ok()?.find_map(|(_, read)| read.ask_wire)
     }
 
-    /// Asks the daemon of a suspected partner to speak. Its answer waits for no beat, and loss would have to hit many in a row.
+    /// Asks the daemon of a suspected peer to speak. Its answer waits for no beat, and loss would have to hit many in a row.
     pub(crate) fn ask_daemon(&mut self) {
         if self.life.has_ended() || self.clock.stalls.draining {
             return;
         }
-        let (now, due) = (self.clock.now, self.next_question().is_some_and(|at| self.clock.due(at)));
-        let Some(peer) = self.partner_mut().filter(|_| due) else { return };
-        peer.heard.asked.note(now);
-        let node = peer.name.clone();
+        let due = self.judged().find(|peer| self.next_question(peer).is_some_and(|at| self.clock.due(at)));
+        let Some(node) = due.map(|peer| peer.name.clone()) else { return };
+        self.peers.get_mut(&node).into_iter().for_each(|peer| peer.heard.asked.note(self.clock.now));
         self.say_to(&node, Body::ReqNodes);
         // Signs count unanswered questions, so they are read again.
         self.clock.ring();
     }
 
-    fn next_question(&self) -> Option<Moment> {
-        let peer = self.partner().filter(|peer| !peer.is_leaving())?;
+    fn next_question(&self, peer: &Peer) -> Option<Moment> {
+        self.sign_floor(peer).ok().filter(|_| !peer.is_leaving())?;
         let late = peer.heard.silence.reaches(self.settings.timing.suspicion());
-        let suspected = self.signs(peer).ok()?.filter_map(|(_, read)| read.ask_daemon).fold(late, Moment::min);
+        let suspected = self.first_sign(peer).map_or(late, |sign| sign.min(late));
         match peer.heard.asked.count {
             // A last word may still have been on its way when its cable went dead.
             0 if peer.cut().is_some() => peer.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),

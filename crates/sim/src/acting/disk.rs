@@ -5,7 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::node::{Disk, DiskManners};
 use crate::world::{Happening, World};
 use std::collections::BTreeSet;
-use systole_core::{Generation, GroupId, NodeName, Sequence};
+use systole_core::{Agreed, Generation, GroupId, Input, NodeName, Sequence};
 
 /// A small write and its sync.
 const WRITE_NS: u64 = 3 * MS;
@@ -16,6 +16,7 @@ const AGAIN_NS: u64 = 30 * SECOND;
 #[derive(Debug, Clone)]
 pub(crate) enum Kept {
     Own(Generation),
+    Rule(Agreed),
     Peer(NodeName, (Generation, Sequence, BTreeSet<GroupId>)),
 }
 
@@ -52,6 +53,10 @@ impl World {
                 node.unkept = false;
                 node.disk_manners.unwritten = false;
             }
+            Kept::Rule(agreed) => {
+                node.disk.agreed = Some(agreed);
+                self.input(index, Input::RuleWritten { agreed });
+            }
             Kept::Peer(name, heard) => {
                 let known = node.disk.peers.entry(name).or_default();
                 if (heard.0, heard.1) >= (known.0, known.1) {
@@ -80,6 +85,7 @@ impl World {
         if !fails {
             node.disk.generation = known.generation;
         }
+        self.witness.misled |= manners.unreadable > 0;
         if forgets {
             self.oracle.forgets(index, self.now);
         }

@@ -18,13 +18,14 @@ impl World {
     pub(crate) fn harm(&mut self, index: usize, harm: Harm) {
         self.tell(|w| format!("{}: what it keeps on disk: {harm:?}", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
+        self.witness.misled = true;
         let place = self.random.index(self.nodes.len());
         let node = &mut self.nodes[index];
         match harm {
             Harm::Lost => {
                 node.disk.generation = 0;
                 node.disk.peers.clear();
-                node.disk.pause = None;
+                (node.disk.pause, node.disk.agreed) = (None, None);
                 // The identity is in one of those files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
             }

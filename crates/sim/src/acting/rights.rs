@@ -58,7 +58,8 @@ impl World {
     pub(crate) fn rights_run_out(&mut self, index: usize) {
         let Some(seconds) = self.plan.lifetime_s() else { return };
         let node = &self.nodes[index];
-        let until = node.clock.shows(node.kept_at).0 + u64::from(seconds) * SECOND;
+        let said = node.clock.shows(node.kept_at);
+        let until = node.core.as_ref().map_or(said, |core| core.lifetime_from(said)).0 + u64::from(seconds) * SECOND;
         self.grant(index, Right { until, ground: Ground::LastBeat });
     }
 

@@ -14,7 +14,7 @@ pub(crate) fn end_yield(resource: &mut Resource) -> Outcome {
         // There may be others beside the warm one.
         return end_stop(resource);
     }
-    (resource.holds, resource.found) = (false, Condition::Stopped);
+    (resource.holds, resource.withheld, resource.found) = (false, false, Condition::Stopped);
     Outcome::Done
 }
 

@@ -34,7 +34,7 @@ impl World {
         let timing = self.nodes[index].settings.timing;
         let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
         let pulses = self.oracle.watches[index].pulses_since(other, self.oracle.last_heard_own(index, other));
-        let pair = timing.fastdead() != FastDead::Off && self.nodes.len() == 2;
+        let pair = timing.fastdead() != FastDead::Off && self.plan.judges_silence();
         let by_machine = pulses.filter(|_| pair).filter_map(|pulse| match pulse {
             Pulse::None { witnessed: true } => Some(EXAMINED_NS),
             Pulse::None { witnessed: false } => Some(3 * keepalive),
@@ -71,8 +71,10 @@ impl World {
         let words = Some(&self.oracle.words[index]).filter(|_| self.oracle.goes_by(index, other));
         let held =
             |id| words.is_some_and(|words| words.last_said(other, id).is_some_and(|claim| claim.state.is_held()));
-        let groups = self.plan.groups().iter().enumerate();
-        let answers = groups.filter(|(_, g)| held(g.id)).find(|(group, _)| !watch.silent_wire.contains(group));
+        let mut groups = self.plan.groups().iter().enumerate().filter(|(_, g)| held(g.id));
+        // Of three nodes each asks only for what it would take.
+        let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| watch.silent_wire.contains(&group));
+        let answers = groups.find(|(group, _)| !enough && !watch.silent_wire.contains(group));
         if let (true, Some((_, group))) = (early, answers) {
             let other = &self.nodes[other].name;
             let what =

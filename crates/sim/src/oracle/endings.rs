@@ -15,6 +15,8 @@ use systole_core::{Ask, Failback, GroupSettings};
 /// Longest work of a good agent.
 const AGENT_NS: u64 = 400 * MS;
 const SLACK_NS: u64 = 100 * MS;
+/// The longest round of questions to the wire.
+const ROUND_NS: u64 = 600 * MS;
 /// A new hands looks before it is there.
 const LOOK_NS: u64 = 300 * MS;
 
@@ -96,20 +98,23 @@ fn come_back(world: &mut World, node: usize) -> Result<(), Violation> {
     served(world, Invariant::S10)
 }
 
-/// L1: of two nodes one loses power for good; the other serves everything in time, whatever is played to it.
+/// L1: of two or three nodes one loses power for good; the other serves everything in time, whatever is played to it.
 pub(crate) fn lose_one(world: &mut World) -> Result<(), Violation> {
-    let (node, keepalive) = (world.random.index(2), nanos(world.plan.timing().keepalive()));
+    let (node, keepalive) = (world.random.index(world.nodes.len()), nanos(world.plan.timing().keepalive()));
     let attacked = world.random.chance(500);
     world.recorded.clear();
     world.run(4 * keepalive)?;
     world.power_cut(node, None);
     let end = world.now + nanos(world.plan.timing().deadtime()) / 50 * 51 + AGENT_NS + SLACK_NS + transit(world);
-    let end = end + world.led_late();
+    // Two survivors whose files differ both ask the wire, until one has given way.
+    let rivals =
+        world.nodes.len() > 2 && world.nodes.iter().any(|n| n.settings.digest != world.nodes[0].settings.digest);
+    let end = end + world.led_late() + if rivals { 3 * ROUND_NS } else { 0 };
     while attacked && world.now + keepalive < end {
         world.run(keepalive)?;
         for recorded in world.recorded.clone().into_iter().filter(|r| r.from == node) {
             if world.links[recorded.link].1 == Medium::Lan {
-                world.arrive(node, 1 - node, recorded.link, recorded.parcel);
+                world.arrive(node, (node + 1) % world.nodes.len(), recorded.link, recorded.parcel);
             }
         }
     }
@@ -117,7 +122,7 @@ pub(crate) fn lose_one(world: &mut World) -> Result<(), Violation> {
     served(world, if attacked { Invariant::S12 } else { Invariant::L1 })
 }
 
-/// L3: of more than two nodes some are lost for good, each in its own way. Nobody may take what they had, for silence is
+/// L3: of more than three nodes some are lost for good, each in its own way. Nobody may take what they had, for silence is
 /// no proof among many; the others are of one mind and keep what they have.
 pub(crate) fn lose_some(world: &mut World) -> Result<(), Violation> {
     let count = world.nodes.len();

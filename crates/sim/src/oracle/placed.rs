@@ -35,7 +35,11 @@ impl World {
     pub(super) fn note_gift(&mut self, event: &Event) {
         let Event::Group { group, change: GroupChange::Acquiring, why, .. } = event else { return };
         let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
-        if why.starts_with("released by") {
+        // Among more nodes a home may be there all the time and miss one of them. It is owed what is taken meanwhile.
+        if self.nodes.len() > 2 {
+            self.oracle.placed.remove(&group);
+        }
+        if why.starts_with("released by") && (self.nodes.len() == 2 || why.ends_with("a planned move")) {
             self.oracle.given.insert(group);
         } else {
             self.oracle.given.remove(&group);
@@ -48,9 +52,12 @@ impl World {
         for group in groups.into_iter().flatten() {
             let mut holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
             // One that took it for another reason, as it had got lost on the way, knows of no person.
-            let sent = |node: usize| node == index || self.oracle.given.contains(&group);
+            let pair = self.nodes.len() == 2;
+            let sent = |node: usize| pair && node == index || self.oracle.given.contains(&group);
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
-                self.oracle.placed.insert(group, Placed { node, at: self.now });
+                // Among more nodes the answer may wait long for other groups.
+                let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };
+                self.oracle.placed.insert(group, Placed { node, at });
             }
         }
     }

@@ -94,7 +94,8 @@ impl Oracle {
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns / 2 => Invariant::S4,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns => Invariant::S5,
             (_, Some(silent)) if silent < dead_ns && !explained => Invariant::S7,
-            _ if explained && self.heard.len() == 2 => return,
+            // Who may act on a silence is for `judge_vote`.
+            _ if explained => return,
             _ => Invariant::S1,
         };
         let ms = silent_ns.map_or("never heard".into(), |ns| format!("last heard {} ms ago", ns / 1_000_000));

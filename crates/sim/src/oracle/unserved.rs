@@ -175,13 +175,15 @@ impl World {
             return false;
         }
         if self.nodes[other].core.is_none() {
-            // Among many silence is no proof; one that said that it comes back is waited for.
+            // One that said that it comes back is waited for.
             let beat = self.oracle.watches[other].beat.as_ref();
             let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
             let unread = self.oracle.watches[index].unread.get(&other).copied().unwrap_or_default();
             // Of whose life nothing was heard but its end, that one is waited for as long as at any start.
             let known = self.oracle.words[index].last_said(other, id).is_some();
-            return known && self.nodes.len() == 2 && self.now - heard.max(unread) > dead.max(away) / 100 * 102;
+            return known
+                && self.would_be_seconded(index, other)
+                && self.now - heard.max(unread) > dead.max(away) / 100 * 102;
         }
         let held = self.oracle.words[index].last_said(other, id).is_none_or(|claim| claim.state.is_held());
         !held && self.has_been_awake(other) && self.nodes[other].hands_up

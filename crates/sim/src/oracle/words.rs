@@ -262,6 +262,7 @@ impl World {
         } else if why.starts_with(CONFLICT) {
             self.judge_conflict(index, *group);
         } else {
+            self.judge_lease(index, why);
             self.judge_reach(index, *group, why);
             self.judge_cut_off(index, *group, why);
             self.judge_gift(index, *group, why);

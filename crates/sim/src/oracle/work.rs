@@ -22,7 +22,7 @@ impl World {
         let hasty = self.is_hasty(index, group);
         let resource = &self.nodes[index].resources[group];
         // What somebody takes away by hand is noticed within a second.
-        let (name, holds) = (&self.nodes[index].name, resource.holds || resource.taken_away);
+        let (name, holds) = (&self.nodes[index].name, resource.holds || resource.taken_away || resource.withheld);
         // What became of a start while it did not run it reads in its turn.
         let wakes = self.nodes[index].away_at == Some(self.now);
         let watch = &mut self.oracle.watches[index];

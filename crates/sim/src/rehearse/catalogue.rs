@@ -1,10 +1,11 @@
 //! Everything that is rehearsed on one plan, each thing by itself: its words, what it stands for, its acts.
 //! Not here: playing it (trial.rs), pairs of them (pairs.rs).
 
+use crate::acting::pairs;
 use crate::network::Medium;
 use crate::plan::Plan;
-use crate::script::{Act, Misdeed, Step, Trouble, words};
-use systole_core::{Ask, Which};
+use crate::script::{Act, Ailment, Misdeed, Step, Trouble, words};
+use systole_core::{Ask, ThirdVoice, Which};
 
 /// The time after which a machine is back from a short power cut.
 const REBOOT_MS: u64 = 30_000;
@@ -28,6 +29,8 @@ pub enum Kind {
     Other,
     /// Somebody asks for it.
     Planned,
+    /// The nodes lose each other on all links at once. Rehearsed only with a third voice: without one nothing can help.
+    Split,
 }
 
 /// One thing that is done to the cluster.
@@ -56,6 +59,7 @@ pub fn catalogue(plan: &Plan, owners: &[usize]) -> Vec<Incident> {
     }
     (0..plan.count()).for_each(|node| list.planned(node));
     list.of_leaders();
+    list.of_voices();
     list.all
 }
 
@@ -165,6 +169,31 @@ impl List<'_> {
             let what =
                 format!("the leader that {} follows is {} from now on", self.plan.groups()[group].key, self.name(node));
             self.one(Kind::Planned, Act::Lead { node, group }, what, None);
+        }
+    }
+
+    /// Every way in which three voices can be split, and the faults of a witness.
+    fn of_voices(&mut self) {
+        let Some(third) = self.plan.third() else { return };
+        for (one, other) in pairs(self.plan.count()).filter(|(one, other)| one < other) {
+            let what =
+                format!("nothing passes between {} and {}, and clients reach both", self.name(one), self.name(other));
+            self.one(Kind::Split, trouble(Trouble::Pair { one, other }), what, None);
+        }
+        for node in 0..self.plan.count() {
+            let what = format!("{} is cut from both other voices, and clients reach it", self.name(node));
+            self.one(Kind::Split, trouble(Trouble::Alone { node }), what, None);
+        }
+        let acts = (0..self.plan.count()).map(|node| trouble(Trouble::Alone { node })).collect();
+        self.add(Kind::Split, "all apart".into(), "all three voices are cut from each other".into(), acts, None);
+        if *third == ThirdVoice::Node {
+            return;
+        }
+        self.one(Kind::Other, trouble(Trouble::Witness(Ailment::Down)), format!("{third} is gone"), None);
+        self.one(Kind::Other, Act::WitnessForgets, format!("{third} forgets everything"), None);
+        for node in 0..self.plan.count() {
+            let what = format!("{} does not reach {third}", self.name(node));
+            self.one(Kind::Other, trouble(Trouble::Witness(Ailment::CutFrom { node })), what, None);
         }
     }
 

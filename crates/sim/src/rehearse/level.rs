@@ -10,11 +10,15 @@ use crate::plan::Plan;
 use std::sync::atomic::{AtomicBool, Ordering};
 use systole_core::LinkName;
 
+const SINGLE: &str = "no single fault that is modelled makes two owners";
+
 /// How far the address is safe from two owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
-    /// 0, 1 or 2. 3 and 4 need a lease or fencing, which no rehearsal can see in these files.
+    /// 0 to 3. 4 needs synchronous copies or fencing, which no rehearsal can see in these files.
     pub number: u8,
+    /// It is a pair without a third voice.
+    pub lacks_witness: bool,
     /// What the number means.
     pub means: &'static str,
     /// The worst single fault that keeps the level from being higher, by its name.
@@ -46,14 +50,21 @@ impl Level {
             (0, "once a daemon has died, a network fault makes two owners", Some(row))
         } else if let Some(row) = worst(&[Kind::Other, Kind::Planned]) {
             (1, "no single fault of a path makes two owners", Some(row))
+        } else if let row @ Some(_) = worst(&[Kind::Split]) {
+            (2, SINGLE, row)
+        } else if plan.third().is_none() {
+            (2, SINGLE, None)
         } else {
-            (2, "no single fault that is modelled makes two owners", None)
+            (3, "no split makes two owners", None)
         };
-        let because = row.map_or_else(
-            || "it takes a lease or fencing, and this version has neither".to_owned(),
-            |row| blame(plan, row),
-        );
-        Level { number, means, fault: row.map(|row| row.incident.name.clone()), because }
+        let lacks = match (number, plan.count()) {
+            (3, _) => "data are safe only with synchronous copies or fencing, and this version has neither",
+            (_, 2) => "it takes a third voice: with all links cut, both nodes serve",
+            _ => "it takes a third voice, which only two or three nodes can have",
+        };
+        let because = row.map_or_else(|| lacks.to_owned(), |row| blame(plan, row));
+        let lacks_witness = plan.count() == 2 && plan.third().is_none();
+        Level { number, means, lacks_witness, fault: row.map(|row| row.incident.name.clone()), because }
     }
 }
 
@@ -83,12 +94,15 @@ impl Stage {
     /// The number alone, as quickly as it can be had: nothing more is played once it is sure.
     pub fn level_number(&self, jobs: usize) -> u8 {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
+        let (splits, others): (Vec<Incident>, Vec<Incident>) = others.into_iter().partition(|i| i.kind == Kind::Split);
         if self.any_doubles(&paths, jobs) {
             0
         } else if self.any_doubles(&others, jobs) {
             1
-        } else {
+        } else if splits.is_empty() || self.any_doubles(&splits, jobs) {
             2
+        } else {
+            3
         }
     }
 

@@ -6,7 +6,7 @@ use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{Answer, Elsewhere, Event, NodeName, Status};
 
 /// What can follow `show`.
-pub(super) const TOPICS: [&str; 5] = ["jobs", "links", "maintenance", "pings", "probes"];
+pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "probes", "rules"];
 
 /// The lines for one entry of the chronicle.
 pub(super) fn lines(what: &What, shown: &[String]) -> Vec<String> {
@@ -30,6 +30,9 @@ fn event(event: &Event) -> Option<(&'static str, String)> {
         Event::Maintenance { step, elsewhere: false, .. } => ("maintenance", format!("tells of maintenance: {step:?}")),
         Event::PingDead { node } => ("pings", format!("ping node {node} is dead")),
         Event::Wire { wire, .. } => ("probes", format!("asked for the address: {wire:?}")),
+        Event::Rule { rule, why } => ("rules", format!("follows {rule:?}: {why}")),
+        Event::StandsBack { over: false } => ("rules", "stands back".to_owned()),
+        Event::StandsBack { over: true } => ("rules", "stands back no longer".to_owned()),
         _ => return None,
     })
 }

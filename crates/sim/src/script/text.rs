@@ -1,7 +1,7 @@
 //! The words of a script, one act a line: `12.300 pause ada for 14.8`. What is written here is what is read.
 //! Not here: what the acts mean (script.rs).
 
-use super::{Act, Harm, Misdeed, Step, Trouble};
+use super::{Act, Ailment, Harm, Misdeed, Step, Trouble};
 use crate::plan::Plan;
 use std::fmt::Write as _;
 use systole_core::{Ask, NodeName, Which};
@@ -18,6 +18,13 @@ const MISDEEDS: [(Misdeed, &str); 9] = [
     (Misdeed::Dies, "agent-dies"),
     (Misdeed::ServiceDies, "service-dies"),
     (Misdeed::ServiceHangs, "service-hangs"),
+];
+
+const AILMENTS: [(Ailment, &str); 4] = [
+    (Ailment::Down, "witness-down"),
+    (Ailment::Mute, "witness-loses-answers"),
+    (Ailment::Full, "witness-full"),
+    (Ailment::Agreeable, "witness-agrees-twice"),
 ];
 
 /// A line that is no act.
@@ -89,6 +96,7 @@ fn act_words(act: &Act, plan: &Plan) -> String {
         Act::Reload { node } => format!("reload {}", name(*node)),
         Act::Trouble { trouble, ms } => format!("{}{}", trouble_words(trouble, plan), lasting(*ms)),
         Act::Lead { node, group } => format!("lead {} {}", name(*node), plan.groups()[*group].key),
+        Act::WitnessForgets => "witness-forgets".into(),
         Act::Mend => "mend".into(),
     }
 }
@@ -113,6 +121,11 @@ fn trouble_words(trouble: &Trouble, plan: &Plan) -> String {
         Trouble::Carrier { node, link: l } => format!("unplug {} {}", name(node), link(l)),
         Trouble::Port { node, link: l } => format!("shut-port {} {}", name(node), link(l)),
         Trouble::Router => "router-down".into(),
+        Trouble::Witness(Ailment::CutFrom { node }) => format!("part {} from witness", name(node)),
+        Trouble::Witness(Ailment::Slow { ms }) => format!("witness-slow {}", seconds(ms)),
+        Trouble::Witness(ailment) => {
+            AILMENTS.iter().filter(|(known, _)| *known == ailment).map(|(_, word)| *word).collect()
+        }
         Trouble::Agent { misdeed, node, group } => {
             let misdeed = MISDEEDS.iter().find(|(known, _)| *known == misdeed).map_or("", |(_, word)| word);
             format!("{misdeed} {} {}", name(node), plan.groups()[group].key)
@@ -228,6 +241,7 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, String>
         ["ask-all", ref ask @ ..] => Act::AskAll { ask: read_ask(ask)? },
         ["reload", name] => Act::Reload { node: node(name)? },
         ["lead", name, key] => Act::Lead { node: node(name)?, group: group_of(key, plan)? },
+        ["witness-forgets"] => Act::WitnessForgets,
         ["mend"] => Act::Mend,
         _ => Act::Trouble { trouble: read_trouble(words, plan)?, ms },
     })
@@ -242,6 +256,9 @@ fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, String> {
         let found = plan.links.iter().position(|(l, _)| &*l.0 == name);
         found.ok_or_else(|| format!("{name} is no link of this cluster"))
     };
+    if let Some((ailment, _)) = AILMENTS.iter().find(|(_, known)| words == [*known]) {
+        return Ok(Trouble::Witness(*ailment));
+    }
     if let [word, name, key] = *words
         && let Some((misdeed, _)) = MISDEEDS.iter().find(|(_, known)| *known == word)
     {
@@ -261,6 +278,8 @@ fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, String> {
         ["deafen", to, "to", from, "on", medium] => {
             Trouble::OneWayOn { from: node(from)?, to: node(to)?, link: link(medium)? }
         }
+        ["part", name, "from", "witness"] => Trouble::Witness(Ailment::CutFrom { node: node(name)? }),
+        ["witness-slow", span] => Trouble::Witness(Ailment::Slow { ms: read_ms(span)? }),
         ["part", one, "from", other] => Trouble::Pair { one: node(one)?, other: node(other)? },
         ["unplug", name, cable] => Trouble::Carrier { node: node(name)?, link: link(cable)? },
         ["shut-port", name, medium] => Trouble::Port { node: node(name)?, link: link(medium)? },

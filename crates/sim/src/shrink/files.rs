@@ -5,7 +5,7 @@ use crate::network::Medium;
 use crate::plan::Plan;
 use crate::script::{Ending, words};
 use std::fmt::Write as _;
-use systole_core::Failback;
+use systole_core::{Failback, ThirdVoice};
 
 /// `ha.cf`, `haresources` and `story.txt`, one under the other. In a scenario nothing is started that the story does not
 /// start, so a story may need its own `boot` lines where a service manager started heart again.
@@ -51,6 +51,11 @@ fn ha_cf(plan: &Plan) -> String {
     };
     let names: Vec<&str> = plan.settings.iter().map(|s| s.me.as_str()).collect();
     let _ = writeln!(text, "auto_failback {failback}\nnode {}", names.join(" "));
+    match plan.third() {
+        Some(ThirdVoice::Machine(name)) => drop(writeln!(text, "#@ witness {name}")),
+        Some(ThirdVoice::Folder { name, .. }) => drop(writeln!(text, "#@ witness {name}")),
+        Some(ThirdVoice::Node) | None => {}
+    }
     if let Some(first) = plan.settings.first().filter(|_| !plan.hosts().is_empty()) {
         let hosts: Vec<&str> = plan.hosts().iter().map(systole_core::NodeName::as_str).collect();
         let _ = writeln!(text, "ping {}\ndeadping {}ms", hosts.join(" "), first.deadping.as_millis());

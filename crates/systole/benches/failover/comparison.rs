@@ -8,14 +8,14 @@ use std::process::Command;
 use systole_lab::Stop;
 
 mod bars;
-mod peer;
+pub mod peer;
 mod plan;
 mod plot;
 mod report;
 mod results;
 mod room;
 mod scenario;
-mod setup;
+pub mod setup;
 mod workers;
 
 use results::Results;

@@ -41,6 +41,9 @@ enum Format {
 
 /// Exit status: 0 fine, 1 warnings, 2 errors.
 pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
+    if crate::witness::duties::are_of_this_machine(paths) {
+        return super::witness::here::check(paths, arguments.format == Format::Json, render);
+    }
     let (sources, around) = surroundings::gather(paths);
     let mut outcome = Outcome { reading: read(&sources, &around), mended: None, failed: None };
     if arguments.fix {

@@ -6,7 +6,7 @@ mod queries;
 pub use queries::{Compare, Explain, History, Look, Query, ReadKeys, TestNotices, WithLevel};
 
 use crate::paths::Paths;
-use crate::protocol::{NOT_UNDERSTOOD, Question, Told, Wanted};
+use crate::protocol::{NOT_UNDERSTOOD, Question, Told, Wanted, Witnessing};
 use crate::text::clean;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
@@ -41,6 +41,8 @@ pub enum ClientError {
     NoStatus { why: String, silent: bool },
     #[error("the daemon that runs here is of an earlier version, which does not know this request: systole restart")]
     Outdated,
+    #[error("this machine is a witness, and no node: run this on one of those")]
+    Witness(Vec<Witnessing>),
 }
 
 /// The daemon of this machine, as commands see it.
@@ -65,7 +67,10 @@ impl<'a> Client<'a> {
     pub fn ask<Q: Query>(self, query: Q) -> Result<Q::Answer, ClientError> {
         let question = Question { level: query.with_level(), wanted: query.wanted() };
         let of_status = matches!(question.wanted, Wanted::Ask(Ask::Status) | Wanted::Explain(_));
-        let told = told(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
+        let mut told = told(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
+        if let Some(pairs) = told.witnessing.take() {
+            return Err(ClientError::Witness(pairs));
+        }
         let Answer::Refused { why } = &told.reply.answer else {
             return Q::read(told).ok_or_else(|| ClientError::Strange("it answers another question".into()));
         };

@@ -1,10 +1,10 @@
-//! `systoled`: options, the three files, then heart.
+//! `systoled`: options, the three files, then heart or a witness.
 //! Not here: by which files it starts (files), what heart does.
 
 use crate::ctl::check;
 use crate::files::{self, Files, Looked};
-use crate::heart;
 use crate::paths::Paths;
+use crate::{heart, witness};
 use clap::{Args, CommandFactory, Parser, ValueEnum};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -62,6 +62,9 @@ pub fn main() -> ExitCode {
 
 /// Called as `systole daemon`.
 pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
+    if witness::duties::are_of_this_machine(paths) {
+        return witness::run(paths);
+    }
     if let Some(code) = passed_over(paths) {
         return code;
     }

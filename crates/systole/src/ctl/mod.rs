@@ -25,6 +25,7 @@ mod terminal;
 mod top;
 mod web;
 mod why;
+mod witness;
 
 use crate::hands;
 use crate::paths::Paths;
@@ -114,6 +115,10 @@ enum Command {
     ///
     /// Exit status: 0 done, 1 refused or not finished, with the reason, 3 no daemon runs here.
     Keys(keys::KeysArgs),
+    /// Try the witness of ha.cf, prepare it, or be one
+    ///
+    /// Exit status: 0 it works, 1 it does not, with the reason.
+    Witness(witness::WitnessArgs),
     /// Show the lines of the configuration in which the other nodes differ from this one
     ///
     /// Exit status: 0 all the same, 1 some differ, 2 of some node it is not known, 3 no daemon runs here.
@@ -160,6 +165,7 @@ pub fn main() -> ExitCode {
         // What the daemon itself is told is where its files are; the two look also where those of the next one are.
         Command::Daemon(_) | Command::Level | Command::Hands | Command::Definitions => paths,
         Command::Restart(_) | Command::Reload(_) => paths,
+        Command::Witness(ref arguments) if arguments.serves() => paths,
         _ => directories::of_daemon(paths),
     };
     match command {
@@ -180,6 +186,7 @@ pub fn main() -> ExitCode {
         Command::Check(arguments) => check::run(&arguments, &paths),
         Command::Keygen(arguments) => keys::keygen(&arguments, &paths),
         Command::Keys(arguments) => keys::run(&arguments, &paths),
+        Command::Witness(arguments) => witness::run(&arguments, &paths),
         Command::Decode(arguments) => decode::main(&arguments, crate::files::keys::of_file),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),

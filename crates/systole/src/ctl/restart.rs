@@ -103,6 +103,10 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         Ok(change) => change,
         Err(code) => return code,
     };
+    if crate::witness::duties::are_of_this_machine(&next) {
+        println!("this machine is a witness, which reads changed files by itself");
+        return ExitCode::SUCCESS;
+    }
     let work = match changes::of_restart(&next) {
         Ok(work) => work,
         Err(why) => return refused(&why),

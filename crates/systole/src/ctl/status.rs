@@ -9,7 +9,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, WithLevel};
+use super::client::{Client, ClientError, WithLevel};
 use super::rehearse::level::of_files;
 use super::{output, terminal};
 use crate::exit;
@@ -34,6 +34,7 @@ pub struct StatusArgs {
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     let seen = match Client::of(paths).ask(WithLevel) {
         Ok(seen) => seen,
+        Err(ClientError::Witness(pairs)) => return super::witness::here::status(&pairs, arguments.json),
         Err(error) => return no_status(arguments, &error.to_string()),
     };
     let troubles = seen.troubles();

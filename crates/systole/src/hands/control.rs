@@ -3,7 +3,6 @@
 //! nor the answers (heart gives them).
 
 mod connection;
-mod socket;
 #[cfg(test)]
 mod tests;
 
@@ -19,8 +18,8 @@ use super::work::Report;
 use crate::bridge::Level;
 use crate::protocol::Finding;
 use crate::protocol::Reply;
+use crate::protocol::socket::{self, READERS};
 use connection::Desk;
-pub use socket::group_id;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,8 +32,6 @@ use tokio::sync::{Semaphore, watch};
 
 /// Connections at once; the next one is told so and closed.
 const CONNECTIONS: usize = 64;
-/// The group whose members may read (Heartbeat's).
-pub const READERS: &str = "haclient";
 /// Between two tries to open the socket.
 const AGAIN: Duration = Duration::from_secs(5);
 

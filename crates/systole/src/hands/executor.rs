@@ -227,6 +227,13 @@ impl Executor {
         }
     }
 
+    fn withhold(&mut self, groups: &[GroupId]) {
+        let specs = groups.iter().filter_map(|group| self.groups.get(group)).flat_map(|runner| runner.specs());
+        if let Err(why) = self.shared.network.addresses.lock().withhold(specs.map(|spec| spec.ip).collect()) {
+            self.shared.note(Level::Error, why);
+        }
+    }
+
     pub fn probe(&mut self, group: GroupId, span: Duration) {
         let Some(runner) = self.groups.get(&group).cloned() else { return };
         tokio::spawn(async move {
@@ -244,6 +251,7 @@ impl Work for Executor {
             Errand::Keep { groups, since_ns } => self.keep(&groups, since_ns),
             Errand::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
             Errand::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
+            Errand::Withhold { groups } => self.withhold(&groups),
             Errand::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
         }
     }

@@ -19,6 +19,7 @@ use super::news::{Fact, Words};
 use super::notices::Notices;
 use super::pauses::Pauses;
 use super::record::Record;
+use super::rule::Rule;
 use super::silences::Silences;
 use super::work::Report;
 use crate::bridge::{self, Errand, LINE_MAX, Level, ToHands, ToHeart};
@@ -28,12 +29,12 @@ use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Event, Input, Message, NodeName};
+use systole_core::{Answer, Creation, Event, Input, Message, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::signal::unix::Signal;
-use tokio::sync::mpsc::{Receiver, UnboundedReceiver, UnboundedSender};
+use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 
 /// The last words of a dead heart are its goodbye, and come at once.
@@ -63,6 +64,9 @@ pub struct Inbox {
     pub pauses: Pauses,
     pub periods: Keeping,
     pub record: Record,
+    pub rule: Option<Rule>,
+    /// The way to the folder of `#@ witness`.
+    pub folder: Option<Sender<Option<Creation>>>,
     /// `None` once heart is gone.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub unfinished: Vec<u8>,
@@ -173,7 +177,9 @@ impl Inbox {
             ToHands::Examine { node, addresses, span_ms } => {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
-            ToHands::Pulse { links, addresses } => self.neighbours.take_pulse(links, addresses),
+            ToHands::Pulse { node, links, addresses } => self.neighbours.take_pulse(node, links, addresses),
+            ToHands::Folder { create } => _ = self.folder.as_ref().map(|folder| folder.try_send(create)),
+            ToHands::RememberRule(agreed) => self.rule.iter().for_each(|rule| rule.keep(agreed)),
             ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),
             ToHands::End => return Some(Next::End),
             ToHands::LastWords { messages, life } => self.last_words = (messages, life),

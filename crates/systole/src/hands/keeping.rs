@@ -13,8 +13,8 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Until a failed write is tried again.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Makes the text when its turn has come.
-type Text = Box<dyn FnOnce() -> String + Send>;
+/// Makes the text when its turn has come, and what is reported once that is on disk.
+type Text = Box<dyn FnOnce() -> (String, Option<Report>) + Send>;
 
 /// The way to the disk.
 #[derive(Debug)]
@@ -43,8 +43,12 @@ impl Keeping {
 
     /// Of several that wait only the last one is made.
     pub fn keep(&self, text: impl FnOnce() -> String + Send + 'static) {
+        self.keep_then(text, None);
+    }
+
+    pub fn keep_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<Report>) {
         // Without a thread nothing is kept, and nothing else suffers.
-        let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(text)));
+        let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(|| (text(), then))));
     }
 
     /// Waits until it is written, at most `within`.
@@ -63,18 +67,22 @@ fn write<D: Disk>(
     notes: &UnboundedSender<Report>,
 ) {
     // What could not be written, and what people were told it is about.
-    let mut failed: Option<(String, String)> = None;
+    let mut failed: Option<((String, Option<Report>), String)> = None;
     loop {
         let next = match &failed {
             None => texts.recv().map_err(|_| RecvTimeoutError::Disconnected),
             Some(_) => texts.recv_timeout(AGAIN),
         };
-        let (text, told) = match (next, failed.take()) {
+        let ((text, then), told) = match (next, failed.take()) {
             (Ok(text), failed) => (texts.try_iter().last().unwrap_or(text)(), failed.map(|(_, about)| about)),
             (Err(RecvTimeoutError::Timeout), Some((text, about))) => (text, Some(about)),
             (Err(_), _) => return,
         };
-        let report = match (store.replace(file, text.as_bytes()), told) {
+        let written = store.replace(file, text.as_bytes());
+        if let (Ok(()), Some(then)) = (&written, &then) {
+            let _ = notes.send(then.clone());
+        }
+        let report = match (written, told) {
             (Ok(()), None) => continue,
             (Ok(()), Some(about)) => Report::Mended(about),
             (Err(error), _) => {
@@ -82,7 +90,7 @@ fn write<D: Disk>(
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
                 let about =
                     if whole { memory::ABOUT.to_owned() } else { format!("the file {file} of {}", memory::ABOUT) };
-                failed = Some((text, about.clone()));
+                failed = Some(((text, then), about.clone()));
                 let text = format!("{lost} ({error}): free or mend {}, it is tried again", memory::ABOUT);
                 Report::Found(Finding::new(about, text))
             }

@@ -5,6 +5,7 @@ pub mod agent;
 pub mod asides;
 pub mod control;
 pub mod executor;
+pub mod folder;
 pub mod found;
 pub mod hooks;
 pub mod log;
@@ -15,6 +16,7 @@ pub mod page;
 mod asks;
 mod clocks;
 pub mod comparing;
+mod curl;
 pub mod decisions;
 pub mod drill;
 mod edited;
@@ -32,6 +34,7 @@ pub mod notices;
 mod pauses;
 mod periods;
 mod record;
+mod rule;
 mod services;
 mod shutdown;
 mod silences;
@@ -325,6 +328,8 @@ fn sit_down(
         silences: silences::Silences::new(begin, reporter.clone()),
         pauses: pauses::Pauses::new(begin, reporter.clone()),
         periods: periods::keeping(&begin.run_dir),
+        rule: rule::Rule::new(begin, reporter.clone()),
+        folder: folder::serve(&begin.configuration, to_heart.clone()),
         record: record::Record::start(begin.record.clone(), reporter.clone()),
         bridge: Some(reading),
         unfinished: Vec::new(),

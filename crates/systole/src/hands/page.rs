@@ -3,10 +3,10 @@
 
 use super::agent::systemd::{Bus, Unit};
 use super::agent::{Action, Failure, Limits};
-use super::control::{READERS, group_id};
 use super::work::Report;
 use crate::bridge::{Begin, Level};
 use crate::protocol::Finding;
+use crate::protocol::socket::{READERS, group_id};
 use crate::state::{Directory, Store, Writer};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -19,6 +19,11 @@ pub const LONG: Duration = Duration::from_secs(60);
 
 /// Runs a test in a thread with a network namespace (and mounts) of its own; both end with the thread.
 pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Send + 'static) {
+    in_private_network_for(LONG, body);
+}
+
+/// The same for a test that may take longer.
+pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: impl FnOnce() -> F + Send + 'static) {
     let thread = std::thread::spawn(move || {
         #[allow(deprecated)]
         rustix::thread::unshare(rustix::thread::UnshareFlags::NEWNET | rustix::thread::UnshareFlags::NEWNS)
@@ -26,7 +31,7 @@ pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Sen
         let private = rustix::mount::MountPropagationFlags::PRIVATE | rustix::mount::MountPropagationFlags::REC;
         rustix::mount::mount_change("/", private).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { tokio::time::timeout(LONG, body()).await.expect("the test hangs") });
+        runtime.block_on(async { tokio::time::timeout(limit, body()).await.expect("the test hangs") });
         runtime.shutdown_timeout(Duration::from_secs(1));
     });
     if let Err(panic) = thread.join() {
@@ -170,6 +175,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             pulse: false,
             deadping: std::time::Duration::from_secs(10),
             digest: 0,
+            third: None,
         },
         media: vec![],
         pings: vec![],
@@ -185,6 +191,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         web: vec![],
         notify: vec![],
         watching: systole_config::Watching::default(),
+        witness: None,
     }
 }
 
@@ -292,4 +299,19 @@ impl Bench {
             }
         }
     }
+}
+
+/// Says so past what the test program keeps to itself.
+pub fn skipped(what: &str) {
+    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED {what}\n").as_bytes()).unwrap();
+}
+
+/// Mounts a file system there that answers nothing until the file is dropped.
+pub fn hanging_disk(place: &std::path::Path) -> Option<std::fs::File> {
+    let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
+    let disk = disk.map_err(|why| skipped(&format!("a disk that does not answer: /dev/fuse: {why}"))).ok()?;
+    let options = format!("fd={},rootmode=40755,user_id=0,group_id=0", std::os::fd::AsRawFd::as_raw_fd(&disk));
+    let options = std::ffi::CString::new(options).unwrap();
+    rustix::mount::mount("hangs", place, "fuse", rustix::mount::MountFlags::empty(), Some(&*options)).unwrap();
+    Some(disk)
 }

@@ -45,6 +45,7 @@ pub fn begin(dir: &Path) -> Begin {
         pulse: false,
         deadping: std::time::Duration::from_secs(10),
         digest: 0,
+        third: None,
     };
     let configuration = Configuration {
         core,
@@ -62,6 +63,7 @@ pub fn begin(dir: &Path) -> Begin {
         web: vec![],
         notify: vec![],
         watching: systole_config::Watching::default(),
+        witness: None,
     };
     let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));
     let life = (Uuid(*b"sixteen of bytes"), Generation(5));
@@ -121,6 +123,7 @@ impl Work for Scripted {
             }
             Errand::Leave { groups, lifetime_s, .. } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
             Errand::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
+            Errand::Withhold { .. } => {}
             Errand::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
                 self.report(Input::Reply(Reply::Probed { group, wire: Wire::Silent }));

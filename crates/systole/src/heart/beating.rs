@@ -24,6 +24,7 @@ use super::watchdog::Watchdog;
 use crate::bridge::{Level, ToHands};
 use crate::files::keys::OfNode;
 use crate::media::background::{Background, Bell};
+use crate::media::witness::{Place, Way};
 use crate::media::{Change, Media};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -57,6 +58,7 @@ pub struct Heart {
     /// Whether frames wake this process.
     doze: dozing::Doze,
     pings: Pings,
+    witness: Option<Way>,
     hands: Hands,
     signals: Signals,
     watch: Watch,
@@ -128,6 +130,7 @@ impl Heart {
             media: Media::new(&configuration, bell.clone()),
             doze: dozing::Doze::new(configuration.core.timing.keepalive()),
             pings: Pings::new(&configuration.pings),
+            witness: Place::of(&configuration).map(Way::to),
             session,
             new_keys: None,
             hands,
@@ -167,6 +170,7 @@ impl Heart {
             let now_ns = wait::monotonic_ns();
             let changes = self.media.open_due(now_ns);
             self.media_changed(changes);
+            self.witness.iter_mut().for_each(|way| way.look_after(&self.bell, now_ns));
             if self.hands_due_ns().is_some_and(|at| at <= now_ns) {
                 self.hands.start(now_ns);
             }
@@ -218,6 +222,7 @@ impl Heart {
                     self.hear_media(self.media.readable().map(|(index, _)| index).collect::<Vec<_>>(), true)
                 }
                 Source::Pings => self.hear_pings(),
+                Source::Witness => self.hear_witness(),
             }
         }
         let changes = self.media.flush_all(now_ns);
@@ -325,6 +330,8 @@ impl Heart {
                 // The addresses stay for another time now.
                 self.keeping.renew();
             }
+            Output::RememberRule { agreed } => self.hands.say(&ToHands::RememberRule(agreed)),
+            Output::Withhold { groups } => self.withhold(groups),
             Output::Restart { since, lifetime_s } => {
                 self.leave_addresses(since, lifetime_s);
                 self.farewell_ns = Some(wait::monotonic_ns() + FAREWELL_NS);

@@ -24,12 +24,6 @@ fn load_at(dir: &Path, now_s: u64) -> Result<(Identity, Vec<String>), String> {
     Ok((Identity { chance, ..identity }, warnings))
 }
 
-/// The number that tells this run of heart from every other one in sealed frames. The clocks keep it apart where a machine has
-/// just booted and its randomness is poor.
-pub fn draw_life() -> u64 {
-    random().map_or(0, u64::from_ne_bytes) ^ (wait::wall_ms() << 22) ^ wait::monotonic_ns()
-}
-
 fn fresh_uuid() -> Result<Uuid, String> {
     let mut fresh: [u8; 16] = random().map_err(|e| format!("cannot make an identity: /dev/urandom: {e}"))?;
     // Version 4, variant 1 (RFC 9562, section 5.4).

@@ -12,10 +12,11 @@ mod rejects;
 mod watchdog;
 
 use crate::bridge::{Begin, Level};
+use crate::machine::{draw_life, running};
+use crate::media::witness::Place;
 use crate::paths::Paths;
 use crate::protocol::{FILES, Finding};
 use crate::state::accepted;
-use std::path::Path;
 use std::process::ExitCode;
 use systole_config::{Configuration, LogTarget, Sources};
 use systole_sys::realtime::{self, RealtimeError};
@@ -48,10 +49,9 @@ pub fn run(start: Start) -> ExitCode {
 }
 
 fn begin(start: Start) -> Result<beating::Heart, String> {
-    make_dir(&start.paths.run_dir)?;
-    let lock = lock(&start.paths.run_dir)?;
+    let lock = running::lock(&start.paths.run_dir)?;
     let (identity, warning) = identity::load(&start.paths.state_dir)?;
-    let life = identity::draw_life();
+    let life = draw_life();
     let unkept = accepted::keep(&start.paths.state_dir, &start.accepted).err();
     let listened = [Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::User1, Signal::User2, Signal::Child];
     let signals = Signals::open(&listened).map_err(|e| format!("cannot listen to signals: {e}"))?;
@@ -79,9 +79,8 @@ fn begin(start: Start) -> Result<beating::Heart, String> {
     if let Some(open) = start.configuration.protection.as_ref().and_then(|protection| protection.open()) {
         hands.log(Level::Warn, format!("Frames can be forged: {open}."));
     }
-    if start.configuration.core.nodes.len() > 2 {
-        let text =
-            "the cluster has more than two nodes: nobody takes over from one that falls silent; name two in ha.cf";
+    if start.configuration.core.nodes.len() > 3 {
+        let text = "the cluster has more than three nodes: nobody takes over from one that falls silent; name two or three in ha.cf";
         hands.found(Finding::new("the number of nodes", text));
     }
     for lacks in become_realtime(&start.configuration) {
@@ -98,7 +97,9 @@ fn begin(start: Start) -> Result<beating::Heart, String> {
         hands.found(Finding { remark: true, ..Finding::new(about, text) });
     }
     let core = &start.configuration.core;
-    let session = Session::new(start.keys, &core.me, &core.nodes, life);
+    let voices: Vec<_> =
+        core.nodes.iter().cloned().chain(Place::of(&start.configuration).map(|place| place.name)).collect();
+    let session = Session::new(start.keys, &core.me, &voices, life);
     beating::Heart::new(start.configuration, session, identity, hands, signals, lock)
 }
 
@@ -111,28 +112,4 @@ fn become_realtime(configuration: &Configuration) -> Vec<RealtimeError> {
         steps.push(realtime::become_fifo(configuration.realtime.priority));
     }
     steps.into_iter().filter_map(Result::err).collect()
-}
-
-fn make_dir(dir: &Path) -> Result<(), String> {
-    std::fs::create_dir_all(dir).map_err(|e| {
-        format!("cannot make the directory {}: {e}; make it, or name another one (see systoled --help)", dir.display())
-    })
-}
-
-/// Two hearts on one machine with one state would be two nodes of one name.
-fn lock(run_dir: &Path) -> Result<std::fs::File, String> {
-    let path = run_dir.join("heart.lock");
-    let file = std::fs::OpenOptions::new()
-        .create(true)
-        .truncate(false)
-        .write(true)
-        .open(&path)
-        .map_err(|e| format!("cannot open {}: {e}", path.display()))?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            Err(format!("already running: another systoled holds {}; `systole status` shows it", path.display()))
-        }
-        Err(e) => Err(format!("cannot lock {}: {e}", path.display())),
-    }
 }

@@ -21,6 +21,33 @@ pub fn pid(run_dir: &Path) -> Option<u32> {
     holders(&locks, inode).find(|pid| is_ours(*pid))
 }
 
+/// Takes that lock. Two hearts on one machine with one state would be two nodes of one name.
+///
+/// # Errors
+/// A sentence.
+pub fn lock(run_dir: &Path) -> Result<fs::File, String> {
+    fs::create_dir_all(run_dir).map_err(|e| {
+        format!(
+            "cannot make the directory {}: {e}; make it, or name another one (see systoled --help)",
+            run_dir.display()
+        )
+    })?;
+    let path = run_dir.join("heart.lock");
+    let file = fs::OpenOptions::new()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(&path)
+        .map_err(|e| format!("cannot open {}: {e}", path.display()))?;
+    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(file),
+        Err(rustix::io::Errno::WOULDBLOCK) => {
+            Err(format!("already running: another systoled holds {}; `systole status` shows it", path.display()))
+        }
+        Err(e) => Err(format!("cannot lock {}: {e}", path.display())),
+    }
+}
+
 /// Holders of whole-file locks on an inode, in the text of /proc/locks.
 fn holders(locks: &str, inode: u64) -> impl Iterator<Item = u32> {
     locks.lines().filter_map(move |line| {
@@ -42,9 +69,8 @@ fn is_ours(pid: u32) -> bool {
 
 /// The node name as the daemon finds it.
 pub fn node(paths: &Paths) -> String {
-    let named = surroundings::first_line(&paths.config().join("nodeinfo"));
-    let name = named.unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
-    name.to_lowercase()
+    let named = surroundings::named_in(&paths.config());
+    named.nodeinfo.unwrap_or(named.uname).to_lowercase()
 }
 
 /// Which of the three files were written after the process began.

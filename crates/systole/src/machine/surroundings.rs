@@ -32,9 +32,18 @@ pub fn gather(paths: &Paths) -> (Sources, Surroundings) {
 
 /// The three files alone.
 pub fn sources(paths: &Paths) -> Sources {
-    let directory = paths.config();
+    sources_in(&paths.config())
+}
+
+pub fn sources_in(directory: &Path) -> Sources {
     let source = |name| source(&directory.join(name));
     Sources { ha_cf: source("ha.cf"), haresources: source("haresources"), authkeys: source("authkeys") }
+}
+
+/// Only what this machine is called.
+pub fn named_in(directory: &Path) -> Surroundings {
+    let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    Surroundings { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..Surroundings::default() }
 }
 
 /// The facts of this machine that concern these files.
@@ -43,12 +52,12 @@ pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
     let plain = sources.plain();
     let haresources = plain.haresources.as_ref().map_or(String::new(), |file| named(&file.text));
     let catalogue = services::catalogue(&directory, &haresources);
-    let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let Surroundings { uname, nodeinfo, .. } = named_in(&directory);
     Surroundings {
         unresolved: names::needs_server(&uname, Path::new("/etc")),
         uname,
         my_uid: rustix::process::geteuid().as_raw(),
-        nodeinfo: first_line(&directory.join("nodeinfo")),
+        nodeinfo,
         interfaces: interfaces::found().unwrap_or_default(),
         ttys: ttys(&plain),
         enabled_units: services::enabled(&catalogue),

@@ -4,7 +4,7 @@
 use super::finding::Found;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
-use systole_core::{LinkName, Status};
+use systole_core::{LinkName, Rule, Status};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectionLevel {
@@ -47,6 +47,9 @@ pub struct Faults {
     /// Addresses whose lifetime the kernel refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fixed: Vec<IpAddr>,
+    /// The files name a third voice, and it does not count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unwitnessed: bool,
 }
 
 impl Derived {
@@ -62,7 +65,8 @@ impl Faults {
         let silent = |name| heard().flat_map(|node| &node.links).any(|link| !link.up && &link.link == name);
         let idle = status.media.iter().filter(|medium| !medium.open || silent(&medium.link));
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
-        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed }
+        let unwitnessed = status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
+        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed }
     }
 
     pub fn because(&self) -> String {
@@ -70,6 +74,7 @@ impl Faults {
         let fixed: Vec<String> = self.fixed.iter().map(IpAddr::to_string).collect();
         let lame = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
         let stays = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
-        lame.into_iter().chain(stays).collect::<Vec<_>>().join(" and ")
+        let mute = self.unwitnessed.then(|| "the third voice does not count".to_owned());
+        lame.into_iter().chain(stays).chain(mute).collect::<Vec<_>>().join(" and ")
     }
 }

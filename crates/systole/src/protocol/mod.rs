@@ -1,5 +1,5 @@
 //! What crosses the control socket: one JSON line each way.
-//! Not here: who may ask what (connection), the socket.
+//! Not here: who may ask what (hands, control).
 
 pub mod decision;
 mod delivered;
@@ -8,7 +8,9 @@ mod finding;
 mod history;
 pub mod level;
 pub mod lines;
+pub mod socket;
 mod tally;
+mod witnessing;
 
 pub use delivered::Delivered;
 pub use detail::{Detail, Fixed, LostRoute, NOT_WATCHED, Rival, Service, ServiceState};
@@ -16,6 +18,7 @@ pub use finding::{FILES, Finding, Found};
 pub use history::{Entry, Story};
 pub use level::ProtectionLevel;
 pub use tally::Tally;
+pub use witnessing::Witnessing;
 
 use decision::OfGroup;
 use serde::{Deserialize, Serialize};
@@ -104,6 +107,9 @@ pub struct Told {
     /// Of the program that runs; the first ones do not say it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// From a witness machine, beside its refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witnessing: Option<Vec<Witnessing>>,
 }
 
 /// The key of the group that somebody means: the word itself, if it is one or nobody knows it.
@@ -120,6 +126,7 @@ impl Told {
         Told {
             reply,
             no_level: None,
+            witnessing: None,
             protection,
             found,
             compared,

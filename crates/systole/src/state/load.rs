@@ -2,9 +2,9 @@
 //! Nothing on a disk keeps a node from starting. Not here: how a file is replaced (`Store`).
 
 use super::forms::{self, Life};
-use super::{Disk, Found, GENERATION, LIFE, PEERS, Store, UUID, peers};
+use super::{Disk, Found, GENERATION, LIFE, PEERS, Store, UUID, peers, rule};
 use std::path::Path;
-use systole_core::{Generation, Identity, Uuid};
+use systole_core::{Agreed, Generation, Identity, Uuid};
 
 /// Two identities made by chance differ in about 64 bits; in so few only when one is a damaged copy of the other.
 const DAMAGED_BITS_MAX: u32 = 8;
@@ -43,7 +43,11 @@ pub fn load<D: Disk>(
     let life = look(store, LIFE, forms::life);
     let number = look(store, GENERATION, forms::generation);
     let (found, damage) = peers::load(store);
+    let agreed = look(store, rule::RULE, rule::parse);
+    // A node that remembers its peers and no rule has never agreed to one.
+    let never = agreed.damage.is_none() && !found.is_empty();
     let identity = Identity {
+        agreed: agreed.value.unwrap_or(if never { Agreed::default() } else { Agreed::UNKNOWN }),
         uuid: known_uuid(store, life.value.as_ref(), &mut warnings).map_or_else(fresh, Ok)?,
         generation: next_generation(number.value, life.value.map(|life| life.generation), now_s),
         chance: 0,
@@ -57,6 +61,7 @@ pub fn load<D: Disk>(
     for (name, damage) in [(GENERATION, number.damage), (LIFE, life.damage)] {
         warnings.damaged(store, name, damage, &went_on);
     }
+    warnings.damaged(store, rule::RULE, agreed.damage, "until the other nodes are heard, this one needs a third voice");
     let broken = damage.is_some();
     warnings.damaged(store, PEERS, damage, "until the peers are heard, recordings of those that it named may be taken");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {

@@ -53,3 +53,4 @@ mod warm;
 mod web;
 mod why;
 mod wire;
+mod witness;

@@ -1,12 +1,12 @@
-//! The walls of the program: the commands may use heart and hands, and nothing else uses any of the three.
+//! The walls of the program: the commands may use heart, hands and the witness, and nothing else uses any of them.
 //! Not here: circles between rooms (circles.rs).
 
 use crate::tidy::finding::Finding;
 use crate::tidy::tree::Tree;
 
 const PROGRAM: &str = "crates/systole/src/";
-/// The three parts of the program. All beside them is their common floor.
-pub const WINGS: [&str; 3] = ["ctl", "hands", "heart"];
+/// The parts of the program. All beside them is their common floor.
+pub const WINGS: [&str; 4] = ["ctl", "hands", "heart", "witness"];
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();

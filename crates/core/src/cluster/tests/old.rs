@@ -48,6 +48,7 @@ fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> Beside {
             chance: 0,
             known: vec![],
             unstopped: Default::default(),
+            agreed: Default::default(),
         },
     )
 }

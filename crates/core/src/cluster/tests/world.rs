@@ -246,6 +246,7 @@ impl World {
             pulse: false,
             deadping: std::time::Duration::from_secs(10),
             digest,
+            third: None,
         }
     }
 
@@ -258,7 +259,7 @@ impl World {
         let uuid = Uuid([text.as_bytes()[0]; 16]);
         let known = node.peers.iter().map(|(n, (life, number))| (n.clone(), *life, *number)).collect();
         let (generation, chance, unstopped) = (Generation(node.generation), node.chance, node.unstopped.clone());
-        let identity = Identity { uuid, generation, chance, known, unstopped };
+        let identity = Identity { uuid, generation, chance, known, unstopped, agreed: Default::default() };
         node.core = Some(Cluster::new(settings, identity, now));
         let (carrier, runs, lasts) = (node.carrier, node.runs, node.lasts);
         for link in self.links {

@@ -2,7 +2,7 @@
 //! Not here: when it holds (safety.rs).
 
 use super::ground::{cure, unread};
-use crate::command::Command::{Cleanup, Reload, Takeover};
+use crate::command::Command::{Cleanup, Reload, Takeover, TakeoverNow};
 use crate::input::Refusal;
 use crate::names::NodeName;
 use std::fmt;
@@ -38,6 +38,16 @@ pub(crate) enum Doubt {
     JustReconnected { silent: NodeName },
     /// Silent, and with more than two nodes silence alone proves nothing.
     NeedsLease { silent: NodeName },
+    /// The other voices are being asked for a vote, or for a lease.
+    AsksVoice,
+    /// Silent here, and the third voice does not count it out.
+    HeardBy { silent: NodeName, voice: String },
+    /// Silent, and so is the third voice: this node may be the one that is cut off.
+    NoVoice { silent: NodeName, voice: String },
+    /// It was the last of three nodes, and needs no lease.
+    LeftAlone { silent: NodeName, by: NodeName },
+    /// It fell silent while the nodes went from one rule to another.
+    BetweenRules { silent: NodeName },
     /// Its frames arrive and cannot be believed, and nothing says that it does not have the group.
     Unread { node: NodeName, why: Refusal },
     /// Silent, or without a word for this group; and the wire is being asked who has the addresses.
@@ -61,6 +71,7 @@ impl Doubt {
                 | Doubt::NotAgreed { .. }
                 | Doubt::NotHeardSinceStall { .. }
                 | Doubt::AsksWire
+                | Doubt::AsksVoice
                 | Doubt::TakenOnce { .. }
                 | Doubt::JustReconnected { .. }
                 | Doubt::JustMaintained { .. }
@@ -72,13 +83,7 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Doubt::Held { by } => write!(f, "{by} holds it"),
-            Doubt::Blocked { on, alive } => {
-                let vouch = if *alive { "" } else { &format!("; if nothing of it runs there for certain: {Takeover}") };
-                write!(
-                    f,
-                    "a stop failed on {on}, something may still run there: repair it there, then `{Cleanup}`{vouch}"
-                )
-            }
+            Doubt::Blocked { on, alive } => f.write_str(&unstopped(on, *alive)),
             Doubt::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
             Doubt::WishedBy { by } => write!(f, "{by} goes first"),
             Doubt::NotYetHeard { node } => write!(f, "{node} was not heard yet and initdead is not over"),
@@ -117,6 +122,15 @@ impl fmt::Display for Doubt {
             Doubt::NeedsLease { silent } => {
                 write!(f, "{silent} is silent; with more than two nodes silence is no proof, a lease is needed")
             }
+            Doubt::AsksVoice => f.write_str("the other voices are being asked"),
+            Doubt::HeardBy { silent, voice } => {
+                write!(f, "{silent} is silent here, but {voice} hears it: look at the links between the nodes")
+            }
+            Doubt::NoVoice { silent, voice } => f.write_str(&unseconded(silent, &format!("{voice} gives no vote"))),
+            Doubt::LeftAlone { silent, by } => {
+                write!(f, "{}, on {by}", unseconded(silent, "it was left to serve alone"))
+            }
+            Doubt::BetweenRules { silent } => f.write_str(&unseconded(silent, "it may still go by the third voice")),
             Doubt::Unread { node, why } => f.write_str(&unbelieved(node, *why)),
             Doubt::AsksWire => f.write_str("the wire is being asked who has the address"),
             Doubt::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),
@@ -125,6 +139,15 @@ impl fmt::Display for Doubt {
             }
         }
     }
+}
+
+fn unstopped(on: &NodeName, alive: bool) -> String {
+    let vouch = if alive { "" } else { &format!("; if nothing of it runs there for certain: {Takeover}") };
+    format!("a stop failed on {on}, something may still run there: repair it there, then `{Cleanup}`{vouch}")
+}
+
+fn unseconded(silent: &NodeName, why: &str) -> String {
+    format!("{silent} is silent, and {why}; if {silent} is off for certain: {TakeoverNow}")
 }
 
 fn unbelieved(node: &NodeName, why: Refusal) -> String {
@@ -161,7 +184,7 @@ fn unanswered(silent: &NodeName, why: Option<Refusal>, answers: &str) -> String 
     match why {
         Some(why) => format!("{silent} {}, {answers}; it is taken when that falls silent ({})", unread(why), cure(why)),
         None => format!(
-            "peer daemon silent, {answers}; it is taken when that falls silent (no beat of {silent} arrives: look at media and \
+            "peer daemon silent, {answers}; it is taken when that falls silent (no beat of {silent} arrives: look at links and \
              firewalls between the nodes, and at its daemon)"
         ),
     }

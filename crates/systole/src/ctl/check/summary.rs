@@ -29,6 +29,13 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     for medium in &configuration.media {
         text.push_str(&format!("  link    {medium}\n"));
     }
+    if let Some(third) = &core.third {
+        let lease = duration::show(core.timing.lease());
+        text.push_str(&format!(
+            "  voices  two of three decide, with {}; a holder that none answers stops after {lease}\n",
+            third.voice
+        ));
+    }
     for ping in &configuration.pings {
         let hosts = if ping.group { format!(": any of {}", ping.hosts.join(", ")) } else { String::new() };
         let deadping = duration::show(core.deadping);

@@ -30,6 +30,7 @@ pub(super) fn level(level: &Level, proposal: Option<&Proposal>) -> Value {
         "means": level.means,
         "fault": level.fault,
         "because": level.because,
+        "lacks_witness": level.lacks_witness,
         "raise": proposal.map(|p| json!({"line": p.line, "expire": p.expire, "level": p.level})),
     })
 }
@@ -52,6 +53,7 @@ pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
         Kind::Unwatched => "path without a daemon",
         Kind::Other => "other",
         Kind::Planned => "planned",
+        Kind::Split => "split",
     };
     let verdict = match (row.two_masters(), row.dark()) {
         (true, _) => "two masters",

@@ -107,6 +107,9 @@ pub fn of_files(paths: &Paths, faults: Faults) -> Result<ProtectionLevel, String
 fn in_force(plan: &Plan, faults: Faults, run_dir: &Path) -> Result<ProtectionLevel, String> {
     let whole = remembered(run_dir, plan)?;
     let mut left = plan.without(&faults.without);
+    if faults.unwitnessed {
+        left = left.unwitnessed();
+    }
     left.expire &= faults.fixed.is_empty();
     // With no link at all no level means anything, and status says that already.
     let now = if faults == Faults::default() || left.links.is_empty() { None } else { remembered(run_dir, &left).ok() };

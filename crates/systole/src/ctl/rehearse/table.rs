@@ -8,10 +8,14 @@ use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stands, Su
 
 /// The number of pairs shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
-const HEADINGS: [(Kind, &str); 4] = [
+const WITNESS: &str =
+    "`#@ witness NAME` for a third machine, or `#@ witness ssh:USER@HOST/FOLDER` for a folder on a NAS";
+
+const HEADINGS: [(Kind, &str); 5] = [
     (Kind::Path, "One path: a cable, a switch, a link, one direction of it"),
     (Kind::Unwatched, "The same while no daemon runs on the machine that serves"),
     (Kind::Other, "One machine, daemon or agent, or all links at once"),
+    (Kind::Split, "The voices lose each other"),
     (Kind::Planned, "Asked for"),
 ];
 
@@ -124,12 +128,17 @@ pub(super) fn of_level(level: &Level, proposal: Option<&Proposal>) -> String {
     let mut text = format!("Protection level {} of 4: {}.\n", level.number, level.means);
     let because = clean(&level.because, 1000);
     let _ = match level.number {
-        2 => writeln!(text, "Not higher: {because}."),
+        2.. => writeln!(text, "Not higher: {because}."),
         number => writeln!(text, "Not {}: {because}.", number + 1),
     };
+    if level.lacks_witness {
+        let _ = writeln!(text, "With a witness no split makes two owners. It is one line in ha.cf: {WITNESS}.");
+    }
     match proposal {
         Some(proposal) => text.push_str(&raise(proposal)),
-        None if level.number == 1 => text.push_str("No line of these files raises it in this version.\n"),
+        None if level.number == 1 && !level.lacks_witness => {
+            text.push_str("No line of these files raises it in this version.\n")
+        }
         None => {}
     }
     text

@@ -106,7 +106,7 @@ fn the_level_in_force_is_derived_once_and_follows_the_links() {
     let found = |status: &systole_core::Status| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
-    assert!(derived.missing.contains("a lease or fencing"), "{}", derived.missing);
+    assert!(derived.missing.contains("it takes a third voice"), "{}", derived.missing);
     // What is left when one of two media does not work: as if it were not in the files.
     let serial = systole_core::LinkName("/dev/ttyS0".into());
     for part in 0..2 {

@@ -8,10 +8,10 @@ use crate::ctl::terminal;
 use crate::exit;
 use crate::text::clean;
 use crate::time::span;
-use crate::verdict::{FRESH_MS, Trouble, headline, worst};
+use crate::verdict::{FRESH_MS, Trouble, headline, voices, worst};
 use std::fmt::Write as _;
 use systole_config::Protection;
-use systole_core::status::{Named, NodeStatus, PingStatus, PulseStatus, Verdict};
+use systole_core::status::{Named, NodeStatus, PingStatus, PulseStatus, Verdict, VoiceStatus};
 use systole_core::{NodeState, Power, Protocol, Status};
 use systole_sys::wait::wall_ms;
 
@@ -36,6 +36,9 @@ pub fn page(
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);
     for node in &status.nodes {
         silence(&mut out, node, colour);
+    }
+    if let Some(all) = &status.voices {
+        table(&mut out, &format!("Voices: {}", voices::rule(all.rule)), all.voices.iter().map(voice).collect(), colour);
     }
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
     let media = status.media.iter().map(|medium| {
@@ -201,6 +204,11 @@ fn links(node: &NodeStatus) -> Vec<Vec<Cell>> {
         vec![plain(&format!("{}:{}", node.name, link.link), ""), state, plain(&age, "")]
     };
     node.links.iter().map(row).collect()
+}
+
+fn voice(voice: &VoiceStatus) -> Vec<Cell> {
+    let kind = plain(if voice.witness { "witness" } else { "node" }, if voice.trouble.is_some() { RED } else { "" });
+    vec![plain(&voice.name, BOLD), kind, plain(&voices::word(voice), "")]
 }
 
 fn ping(ping: &PingStatus) -> Vec<Cell> {

@@ -8,7 +8,7 @@ use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, NodeState, Status};
+use systole_core::{ClaimState, NodeState, Rule, Status};
 
 /// What Prometheus wants to hear.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -123,6 +123,8 @@ fn peers(page: &mut Page, seen: &Seen) {
         "The longest silence of that node in seven days that it survived",
         peers().filter_map(|(labels, node)| Some((labels, seconds(node.silence.as_ref()?.worst_gap_ms)))),
     );
+    let counts = seen.status.voices.iter().map(|voices| (Vec::new(), u8::from(voices.rule == Rule::Majority)));
+    page.gauge("systole_third_voice_counts", "1 while two of three decide; absent without a third voice", counts);
     page.gauge(
         "systole_configuration_differs",
         "1 where the files of that node are not those of this one",

@@ -9,12 +9,12 @@ use crate::protocol::decision::Outcome;
 use crate::text::{clean, several};
 use crate::time::{Local, span};
 use crate::verdict::stands::{Stands, stands, why_down};
-use crate::verdict::{self, Trouble, joined, since};
+use crate::verdict::{self, Trouble, joined, since, voices};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::status::{GroupStatus, LinkStatus, Named, NodeStatus};
-use systole_core::{NodeState, Status};
+use systole_core::status::{GroupStatus, LinkStatus, Named, NodeStatus, VoicesStatus};
+use systole_core::{NodeState, Rule, Status};
 use systole_sys::wait::wall_ms;
 
 /// The worst first.
@@ -84,16 +84,18 @@ pub fn of(seen: &Seen, stories: &Stories) -> View {
     groups.sort_by_key(|row| row.tone);
     let remarks =
         remarks.into_iter().map(|one| one.text).chain(history::remarks(stories).map(|text| format!("History: {text}")));
+    let nodes = status.nodes.iter().filter(|one| one.state != NodeState::Ping);
     let view = View {
         tone: troubles.first().map_or(Tone::Fine, tone),
         word: if maintained { "maintenance" } else { verdict::headline(&troubles) },
         node: status.node.to_string(),
         time: Local::at(now_ms).time(),
         troubles: troubles.iter().map(|one| Sentence { tone: tone(one), text: one.text.clone() }).collect(),
-        nodes: status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(|one| node(one, status)).collect(),
+        nodes: nodes.map(|one| node(one, status)).chain(status.voices.iter().flat_map(witness)).collect(),
         groups,
         history: days(stories, now_ms),
         remarks: remarks
+            .chain(status.voices.iter().map(of_voices))
             .chain(seen.level.iter().map(|level| verdict::with_names(&level.text, status).replace("\n  ", "; ")))
             .collect(),
         ..View::default()
@@ -198,6 +200,27 @@ fn node(node: &NodeStatus, status: &Status) -> Row {
         note,
         links: node.links.iter().map(link).collect(),
     }
+}
+
+fn witness(all: &VoicesStatus) -> Option<Row> {
+    let voice = all.voices.iter().find(|voice| voice.witness)?;
+    let (tone, state) = match (&voice.trouble, all.rule) {
+        (None, Rule::Majority) => (Tone::Fine, "witness"),
+        (None, _) => (Tone::Unknown, "witness, not counted yet"),
+        (Some(_), _) => (Tone::Degraded, "witness, not counted"),
+    };
+    Some(Row {
+        name: voice.name.clone(),
+        tone,
+        state: state.to_owned(),
+        note: Some(voices::word(voice)),
+        links: Vec::new(),
+    })
+}
+
+fn of_voices(all: &VoicesStatus) -> String {
+    let words: String = all.voices.iter().map(|voice| format!("; {} {}", voice.name, voices::word(voice))).collect();
+    format!("Voices: {}{words}", voices::rule(all.rule))
 }
 
 /// The history of all nodes, day by day, the newest first.

@@ -123,10 +123,24 @@ impl Addresses {
         self.refused = refused;
     }
 
+    /// Takes these off, although they stay held, and puts those back that were withheld before.
+    pub fn withhold(&mut self, ips: BTreeSet<IpAddr>) -> Result<(), String> {
+        let before = std::mem::replace(&mut self.leases.withheld, ips.clone());
+        let snapshot = kernel::snapshot()?;
+        self.writer.remove(&snapshot.find_all(ips.iter().filter_map(|ip| Some(&self.held.get(ip)?.spec))))?;
+        self.source_routes.restore(&ips);
+        let back: Vec<IpAddr> = before.into_iter().filter(|ip| self.leases.may_add(*ip)).collect();
+        let places = self.places(&back)?;
+        self.add(&places)?;
+        self.announce_at(&places, &snapshot)
+    }
+
     /// Leaves the held ones to the next daemon, for this many seconds. Permanent addresses get that end too, since no daemon may
     /// come to remove them.
     pub fn leave(&mut self, specs: &[AddressSpec], seconds: u32) -> Result<(), String> {
-        let places = self.places(&specs.iter().map(|spec| spec.ip).collect::<Vec<_>>())?;
+        let ips: Vec<IpAddr> =
+            specs.iter().map(|spec| spec.ip).filter(|ip| !self.leases.withheld.contains(ip)).collect();
+        let places = self.places(&ips)?;
         if seconds == 0 { Ok(()) } else { writer::expire(&places, seconds) }
     }
 

@@ -11,6 +11,7 @@ mod tests;
 use crate::bridge::ToHeart;
 use crate::hands::task::{Locked, Task};
 use census::Census;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::Configuration;
@@ -38,7 +39,7 @@ struct Look {
 pub struct Neighbours {
     census: Locked<Census>,
     look: watch::Sender<Look>,
-    pulse: Option<Task>,
+    pulses: BTreeMap<NodeName, Task>,
     to_heart: UnboundedSender<ToHeart>,
 }
 
@@ -48,7 +49,7 @@ impl Neighbours {
         let census = Locked::new(Census::new(configuration));
         let (look, looks) = watch::channel(Look::default());
         tokio::spawn(get_acquainted(census.clone(), looks, to_heart.clone()));
-        Neighbours { census, look, pulse: None, to_heart }
+        Neighbours { census, look, pulses: BTreeMap::new(), to_heart }
     }
 
     /// Finds out within `span` whether the machine with these addresses is there, and tells heart.
@@ -61,10 +62,13 @@ impl Neighbours {
         });
     }
 
-    /// Takes the pulse of the machine with these addresses, until the next call. Without links it stops.
-    pub fn take_pulse(&mut self, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
+    /// Takes the pulse of that node at these addresses, until the next call for it. Without links it stops.
+    pub fn take_pulse(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
         let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
-        self.pulse = (!links.is_empty()).then(|| Task::spawn(pulse::take(census, links, addresses, to_heart)));
+        self.pulses.remove(&node);
+        if !links.is_empty() {
+            self.pulses.insert(node.clone(), Task::spawn(pulse::take(census, node, links, addresses, to_heart)));
+        }
     }
 
     /// From now on heart is told in each round who answers on these interfaces; `nodes` are addresses of the cluster.

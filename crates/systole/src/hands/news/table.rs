@@ -7,7 +7,7 @@ use crate::bridge::Level;
 use crate::time::{seconds, span};
 use systole_core::Event::{self, *};
 use systole_core::output::{GroupChange::*, MaintenanceStep::*, StandbyStep};
-use systole_core::{Assertion, NodeState, Refusal, Wire};
+use systole_core::{Assertion, NodeState, Refusal, Rule, Wire};
 
 /// A row is a pattern, names for its sentences, any number of `log LEVEL "line"`, and at most one `tell WEIGHT "sentence"`.
 /// The first row that matches counts, and the compiler refuses an event without one.
@@ -131,6 +131,20 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
             and sent again.";
     UnknownNode { node } =>
         log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored.";
+
+    // The third voice.
+    Event::Rule { rule: Rule::Majority, why } =>
+        log Info "Two of three decide: {why}."
+        tell Detail "two of three decide: {why}";
+    Event::Rule { why, .. } =>
+        log Warn "No third voice counts: {why}."
+        tell Detail "no third voice counts: {why}";
+    StandsBack { over: false } =>
+        log Warn "No other voice answers: the addresses are off until one does, and the services run on."
+        tell Detail "no other voice answers {me}, so its addresses are off";
+    StandsBack { over: true } =>
+        log Info "Another voice answers: the addresses are back."
+        tell Detail "a voice answers {me} again, and its addresses are back";
 
     // Beside a Heartbeat. It names the numbers around a hole, not those in it.
     PacketsLost { node, first, last },

@@ -2,11 +2,11 @@
 //! one that hangs delays no other. Not here: what is told (compose), web hooks (hook).
 
 use super::compose::{self, Notice};
-use super::hook::Curl;
 use crate::bridge::Level;
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::process::{Call, Turn, exit_words};
 use crate::hands::asides::{Aside, Others};
+use crate::hands::curl::Curl;
 use crate::hands::hooks::script::{Verdict, judge};
 use crate::hands::native::mailto::{self, Mailer};
 use crate::hands::news::Words;

@@ -1,33 +1,16 @@
-//! Calls web hooks through curl, as the user nobody: curl has the certificates of the system, and this process needs no TLS.
+//! Calls web hooks.
 //! Not here: when one is called (deliver), what it is sent (payload).
 
 use super::compose::Notice;
 use super::payload::{Payload, payload};
-use crate::hands::agent::environment::PATH;
+use crate::hands::curl::{Curl, option};
 use serde_json::Value;
-use std::ffi::OsString;
-use std::io;
-use std::process::{Output, Stdio};
 use systole_config::{Hook, HookFormat};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::process::Command;
 
-const NOBODY: u32 = 65534;
-/// All that curl gets of the daemon's environment.
-const PROXY: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"];
 /// Bytes of an answer that are read for its reason.
 const ANSWER: u64 = 4096;
 
-#[derive(Debug, Clone, Default)]
-pub struct Curl {
-    proxy: Vec<(OsString, OsString)>,
-}
-
 impl Curl {
-    pub fn new(environment: impl IntoIterator<Item = (OsString, OsString)>) -> Curl {
-        Curl { proxy: environment.into_iter().filter(|(name, _)| PROXY.iter().any(|known| name == known)).collect() }
-    }
-
     /// Only a 2xx is an arrival. A redirect is not followed, as most of them turn the POST into a GET.
     ///
     /// # Errors
@@ -59,43 +42,13 @@ impl Curl {
     async fn call(&self, url: &str, more: &str) -> Result<(String, String), String> {
         let usual = "globoff\nsilent\nshow-error\nmax-time = 20\nproto = \"=http,https\"\n\
                      write-out = \"%{stderr}%{http_code} %{redirect_url}\"\n";
-        let ended = self.run(&(option("url", url) + more + usual)).await.map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                "web hooks are called by curl, which is not here: apt-get install curl".to_owned()
-            }
-            _ => format!("curl: {error}"),
-        })?;
+        let ended = self.run(&(option("url", url) + more + usual), ANSWER).await?;
         let said = String::from_utf8_lossy(&ended.stderr);
         if !ended.status.success() {
             return Err(said.lines().next().unwrap_or("curl was killed").replace(url, "it"));
         }
         Ok((said.lines().last().unwrap_or_default().to_owned(), String::from_utf8_lossy(&ended.stdout).into_owned()))
     }
-
-    /// The options go through a pipe, because everybody can read a command line.
-    async fn run(&self, options: &str) -> io::Result<Output> {
-        let mut command = Command::new("curl");
-        command.args(["-q", "--config", "-"]).current_dir("/").kill_on_drop(true);
-        command.env_clear().env("PATH", PATH).envs(self.proxy.clone());
-        if rustix::process::geteuid().is_root() {
-            command.uid(NOBODY).gid(NOBODY);
-        }
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        if let Some(mut input) = child.stdin.take() {
-            // If curl ends without reading, its own message says why.
-            let _ = input.write_all(options.as_bytes()).await;
-        }
-        let mut stdout = Vec::new();
-        if let Some(mut answer) = child.stdout.take() {
-            (&mut answer).take(ANSWER).read_to_end(&mut stdout).await?;
-            tokio::io::copy(&mut answer, &mut tokio::io::sink()).await?;
-        }
-        Ok(Output { stdout, ..child.wait_with_output().await? })
-    }
-}
-
-fn option(name: &str, value: &str) -> String {
-    format!("{name} = \"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 /// Why a chat service refuses, in its own words: "chat not found". Nothing where they repeat a part of the address.

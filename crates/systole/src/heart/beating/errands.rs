@@ -15,8 +15,10 @@ impl Heart {
                 self.hands.say(&ToHands::Examine { node, addresses, span_ms });
             }
             Question::Pulse { node, links } => {
-                self.hands.say(&ToHands::Pulse { links, addresses: self.media.addresses_of(Some(&node)) });
+                let addresses = self.media.addresses_of(Some(&node));
+                self.hands.say(&ToHands::Pulse { node, links, addresses });
             }
+            Question::Folder { create } => self.hands.say(&ToHands::Folder { create }),
             Question::LookOutside { interfaces } => self.look_outside(interfaces),
         }
     }

@@ -41,30 +41,43 @@ impl Keeping {
         self.lifetime_ns.is_some_and(|lifetime| self.told_ns > 0 && now_ns >= self.told_ns + lifetime)
     }
 
-    /// Is it time to tell hands? A quarter of a lifetime is early enough for a hands that is busy. Where nothing expires it
+    /// Is it time to tell hands? A fifth of a lifetime is early enough for a hands that is busy. Where nothing expires it
     /// is told once, so that one that was started anew knows what it found to be ours.
-    fn is_due(&self) -> bool {
-        self.told_ns == 0 || self.lifetime_ns.is_some_and(|lifetime| self.said_ns >= self.told_ns + lifetime / 4)
+    fn is_due(&self, since_ns: u64) -> bool {
+        self.told_ns == 0 || self.lifetime_ns.is_some_and(|lifetime| since_ns >= self.told_ns + lifetime / 5)
     }
 }
 
 impl Heart {
     /// Tells hands what may stay, if that is due and there is anything.
     pub(super) fn keep_addresses(&mut self) {
-        if !self.keeping.is_due() {
+        let since_ns = self.lifetime_from(self.keeping.said_ns);
+        if !self.keeping.is_due(since_ns) {
             return;
         }
         let groups: Vec<_> = self.core.entitled().collect();
         if groups.is_empty() {
             return;
         }
-        self.keeping.told_ns = self.keeping.said_ns;
+        self.keeping.told_ns = since_ns;
         let stays = self.core.stays();
         if std::mem::replace(&mut self.keeping.maintains, stays.is_some()) || stays.is_some() {
             let (groups, since, lifetime_s) = stays.unwrap_or_default();
             self.hands.say(&ToHands::Errand(Errand::Maintain { groups, since_ns: since.0, lifetime_s }));
         }
-        self.hands.say(&ToHands::Errand(Errand::Keep { groups, since_ns: self.keeping.said_ns }));
+        self.hands.say(&ToHands::Errand(Errand::Keep { groups, since_ns }));
+    }
+
+    /// With a third voice only a beat counts that was answered. Never 0, which means that hands was not told.
+    fn lifetime_from(&self, said_ns: u64) -> u64 {
+        self.core.lifetime_from(Moment(said_ns)).0.max(1)
+    }
+
+    pub(super) fn withhold(&mut self, groups: Vec<GroupId>) {
+        // What comes back needs its right first.
+        self.keeping.renew();
+        self.keep_addresses();
+        self.hands.say(&ToHands::Errand(Errand::Withhold { groups }));
     }
 
     /// This process ends, and a next one is to find everything: for this long after that moment, or up to the end of a
@@ -84,7 +97,8 @@ impl Heart {
         if kind == JobKind::Start {
             // The right goes before the work that needs it, and our word that it runs here follows at once. Not that of other groups:
             // a thousand that start one after the other would renew each other's half a million times.
-            self.hands.say(&ToHands::Errand(Errand::Keep { groups: vec![group], since_ns: self.moment_ns }));
+            let since_ns = self.lifetime_from(self.moment_ns);
+            self.hands.say(&ToHands::Errand(Errand::Keep { groups: vec![group], since_ns }));
         }
         self.hands.say(&ToHands::Errand(Errand::Do(job)));
         let facts = matches!(kind, JobKind::Start | JobKind::Stop | JobKind::Yield).then(|| self.core.decision(group));

@@ -7,7 +7,7 @@ use crate::heart::hands::Heard;
 use crate::heart::links;
 use crate::media::Arrival;
 use crate::media::senders::Refused;
-use systole_core::{Ask, Input, Place, Reply};
+use systole_core::{Ask, Input, LinkName, Place, Reply};
 use systole_sys::netlink::KernelEvent;
 use systole_sys::notify::Notice;
 use systole_sys::signals::Signal;
@@ -44,6 +44,13 @@ impl Heart {
     pub(super) fn hear_pings(&mut self) {
         for node in self.pings.receive(wait::monotonic_ns()) {
             self.feed(Input::Pinged { node });
+        }
+    }
+
+    pub(super) fn hear_witness(&mut self) {
+        let answers = self.witness.as_mut().map(|way| way.receive(&mut self.session, wait::monotonic_ns()));
+        for message in answers.into_iter().flatten() {
+            self.feed(Input::Heard { link: LinkName::from("witness".to_owned()), message });
         }
     }
 

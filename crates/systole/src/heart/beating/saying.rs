@@ -1,4 +1,4 @@
-//! What the core says goes out: on every medium, and beats also to the machines that are pinged.
+//! What the core says goes out: on every medium, and beats also to the witness and the machines that are pinged.
 
 use super::Heart;
 use crate::bridge::Level;
@@ -34,6 +34,10 @@ impl Heart {
             _ => Weight::Word,
         };
         let written = self.session.write(message, &stamp, remarks.as_ref(), self.media.has_line());
+        let votes = is_beat && matches!(&message.body, Body::Status { beat: Some(beat), .. } if beat.vote.is_some());
+        if let (Some(way), Ok(written), true) = (&mut self.witness, &written, votes) {
+            way.send(&written.datagram);
+        }
         self.send(written, weight);
     }
 
@@ -50,10 +54,10 @@ impl Heart {
 
     /// A node that can start and stop nothing any more has lost its addresses by now, and only its beats keep the other node from taking
     /// over: nobody would serve for ever. Not where two at once would damage data, as what has run here may run still; and not among
-    /// several, where silence is no proof.
+    /// more than three, where silence is no proof.
     fn is_helpless(&self) -> bool {
         let core = &self.configuration.core;
-        core.nodes.len() == 2
+        (core.nodes.len() == 2 || core.third.is_some())
             && self.farewell_ns.is_none()
             && !core.groups.iter().any(|group| group.once)
             && self.hang.is_missed(wait::monotonic_ns())

@@ -3,6 +3,7 @@
 
 use super::Heart;
 use crate::heart::watchdog::Watchdog;
+use crate::media::witness::Way;
 use rustix::event::{PollFd, PollFlags};
 use systole_sys::wait;
 
@@ -18,6 +19,7 @@ pub(super) enum Source {
     Hands,
     Medium(usize),
     Pings,
+    Witness,
 }
 
 impl Heart {
@@ -47,9 +49,11 @@ impl Heart {
             sources.push(Source::Medium(index));
             fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
         }
-        if let Some(fd) = self.pings.fd() {
-            sources.push(Source::Pings);
-            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
+        for (source, fd) in
+            [(Source::Pings, self.pings.fd()), (Source::Witness, self.witness.as_ref().and_then(Way::fd))]
+        {
+            sources.extend(fd.map(|_| source));
+            fds.extend(fd.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)));
         }
         wait::poll(&mut fds, None)?;
         let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());

@@ -115,6 +115,7 @@ fn beats() -> impl Strategy<Value = Beat> {
         pings: (version >= 2 && leaving).then_some((configuration >> 16) as u16),
         hears,
         claims,
+        vote: None,
     })
 }
 

@@ -10,7 +10,14 @@ use crate::{
 };
 
 fn identity(chance: u32) -> Identity {
-    Identity { uuid: OURS, generation: Generation(1004), chance, known: vec![], unstopped: Default::default() }
+    Identity {
+        uuid: OURS,
+        generation: Generation(1004),
+        chance,
+        known: vec![],
+        unstopped: Default::default(),
+        agreed: Default::default(),
+    }
 }
 
 /// Node b, which is the home of a group.

@@ -41,6 +41,7 @@ pub fn settings() -> Settings {
         pulse: false,
         deadping: std::time::Duration::from_secs(10),
         digest: 7,
+        third: None,
     }
 }
 
@@ -56,6 +57,7 @@ impl Beside {
             chance: 0,
             known: vec![],
             unstopped: Default::default(),
+            agreed: Default::default(),
         })
     }
 

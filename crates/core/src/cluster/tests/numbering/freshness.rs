@@ -8,7 +8,14 @@ use crate::{Body, Event, Generation, Input, LinkName, Message, NodeState, Sequen
 
 fn known(life: u64, number: u64) -> Beside {
     let known = vec![(name("stranger"), Generation(7), Sequence(7)), (name("a"), Generation(life), Sequence(number))];
-    Beside::with(Identity { uuid: OURS, generation: Generation(1004), chance: 0, known, unstopped: Default::default() })
+    Beside::with(Identity {
+        uuid: OURS,
+        generation: Generation(1004),
+        chance: 0,
+        known,
+        unstopped: Default::default(),
+        agreed: Default::default(),
+    })
 }
 
 fn ack(number: u64) -> Body {

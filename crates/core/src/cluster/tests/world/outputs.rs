@@ -29,6 +29,9 @@ impl World {
             Output::Tell(event) => self.nodes.get_mut(me).unwrap().events.push((now, event)),
             Output::Answer { id, answer } => self.nodes.get_mut(me).unwrap().answers.push((id, answer)),
             Output::RememberPause { pause } => self.nodes.get_mut(me).unwrap().paused = Some((now, pause)),
+            Output::RememberRule { .. } | Output::Withhold { .. } | Output::Question(Question::Folder { .. }) => {
+                panic!("{me}: this world has no third voice")
+            }
             Output::Remember { generation } => self.nodes.get_mut(me).unwrap().remembered = generation.0,
             Output::Exit => self.nodes.get_mut(me).unwrap().core = None,
             Output::Restart { since, lifetime_s } => {

@@ -1,10 +1,9 @@
 //! Tests of `hands::agent::process`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::in_private_network;
+use crate::hands::testing::{hanging_disk, in_private_network};
 use crate::machine::family::Kin;
-use rustix::mount::{MountFlags, UnmountFlags};
-use std::os::fd::AsRawFd as _;
+use rustix::mount::UnmountFlags;
 
 fn shell(script: &str, deadline: Duration) -> Call {
     Call {
@@ -43,18 +42,8 @@ async fn nothing_of_our_own_environment_input_or_directory_is_inherited() {
 #[test]
 fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
     in_private_network(|| async {
-        let disk = match std::fs::File::options().read(true).write(true).open("/dev/fuse") {
-            Ok(disk) => disk,
-            Err(why) => {
-                // Past what the test program keeps to itself.
-                let text = format!("SKIPPED a program on a disk that does not answer: /dev/fuse: {why}\n");
-                return std::io::Write::write_all(&mut std::io::stderr(), text.as_bytes()).unwrap();
-            }
-        };
         let place = tempfile::tempdir().unwrap();
-        let options = format!("fd={},rootmode=40755,user_id=0,group_id=0", disk.as_raw_fd());
-        let options = std::ffi::CString::new(options).unwrap();
-        rustix::mount::mount("hangs", place.path(), "fuse", MountFlags::empty(), Some(&*options)).unwrap();
+        let Some(disk) = hanging_disk(place.path()) else { return };
         let call = Call { program: place.path().join("shop"), ..shell("", Duration::from_millis(500)) };
         let (turn, other) = (Turn::default(), Turn::default());
         let (hangs, runs) = tokio::join!(call.run(&turn), shell("echo well", LONG).run(&other));

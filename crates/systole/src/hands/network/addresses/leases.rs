@@ -2,7 +2,7 @@
 //! when that stops. So a node whose heart is stopped or killed loses its addresses.
 //! Not here: telling the kernel (writer.rs), which node gets a lease (core, `Cluster::entitled`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
@@ -21,6 +21,8 @@ pub struct Leases {
     granted_ns: BTreeMap<IpAddr, Option<u64>>,
     /// During maintenance a granted lease lasts until then, whatever becomes of heart.
     extended_ns: BTreeMap<IpAddr, u64>,
+    /// These may not be here for the moment, whatever was granted.
+    pub(super) withheld: BTreeSet<IpAddr>,
 }
 
 impl Leases {
@@ -53,12 +55,14 @@ impl Leases {
 
     pub fn end(&mut self, ip: IpAddr) {
         self.granted_ns.remove(&ip);
+        self.withheld.remove(&ip);
     }
 
     /// May the address be on this node at this moment?
     pub fn runs(&self, ip: IpAddr) -> bool {
         let unlimited = self.lifetime_s.is_none() || !self.granted_ns.contains_key(&ip);
-        unlimited || self.end_ns(ip).is_some_and(|end_ns| monotonic_ns() < end_ns.max(self.extended_ns(ip)))
+        let lasts = || self.end_ns(ip).is_some_and(|end_ns| monotonic_ns() < end_ns.max(self.extended_ns(ip)));
+        !self.withheld.contains(&ip) && (unlimited || lasts())
     }
 
     /// To add an address, a whole second must be left.
@@ -68,6 +72,9 @@ impl Leases {
 
     /// Whole seconds for the kernel. `None` if nothing expires.
     pub fn left_s(&self, ip: IpAddr) -> Option<u32> {
+        if self.withheld.contains(&ip) {
+            return Some(0);
+        }
         let lifetime_s = self.lifetime_s?;
         let Some(granted_ns) = self.granted_ns.get(&ip) else { return Some(lifetime_s) };
         let extended_s = u32::try_from(self.extended_ns(ip).saturating_sub(monotonic_ns()) / SECOND_NS).unwrap_or(0);

@@ -8,7 +8,7 @@ use crate::hands::network::wire::asker::{Asker, Sent};
 use crate::hands::network::wire::pace::Need;
 use crate::hands::task::Locked;
 use std::net::{IpAddr, Ipv4Addr};
-use systole_core::{Input, LinkName, Protocol, Pulser, Reply};
+use systole_core::{Input, LinkName, NodeName, Protocol, Pulser, Reply};
 use systole_sys::icmp::Echo;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -31,6 +31,7 @@ struct Target {
 /// Tells heart of each change, until the task is dropped.
 pub async fn take(
     census: Locked<Census>,
+    node: NodeName,
     links: Vec<LinkName>,
     addresses: Vec<IpAddr>,
     to_heart: UnboundedSender<ToHeart>,
@@ -50,7 +51,7 @@ pub async fn take(
             continue;
         }
         if let Some(echo) = pulser.note(answer) {
-            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Pulse { echo })));
+            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Pulse { echo, node: Some(node.clone()) })));
         }
         unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
         if unanswered == REOPEN {

@@ -119,6 +119,10 @@ fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
     });
 }
 
+fn beta() -> systole_core::NodeName {
+    systole_core::NodeName::new("beta").unwrap()
+}
+
 #[test]
 fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
     in_private_network(|| async {
@@ -129,13 +133,17 @@ fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
         {
             far.run(&format!("echo {filtered} > /proc/sys/net/ipv4/icmp_echo_ignore_all"));
             let (mut neighbours, mut said) = neighbours();
-            neighbours.take_pulse(vec![LinkName("left".into())], vec![address.parse().unwrap()]);
+            neighbours.take_pulse(beta(), vec![LinkName("left".into())], vec![address.parse().unwrap()]);
             let answers = Echo::Answers(protocol);
             for (change, echo) in
                 [("true", answers), (SILENT, Echo::Missing), ("nft delete table netdev port", answers)]
             {
                 far.run(change);
-                assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo }))), "{address}");
+                assert_eq!(
+                    said.recv().await,
+                    Some(ToHeart::News(Input::Reply(Reply::Pulse { echo, node: Some(beta()) }))),
+                    "{address}"
+                );
             }
         }
     });
@@ -149,9 +157,9 @@ fn lost_questions_of_the_kernel_do_not_stop_a_pulse() {
         // This kernel doubts a hardware address after two seconds or so, and gives it up at once.
         ip("ntable change name arp_cache dev left base_reachable 1000 delay_probe 1000 retrans 20");
         let (mut neighbours, mut said) = neighbours();
-        neighbours.take_pulse(vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
+        neighbours.take_pulse(beta(), vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
         let echo = Echo::Answers(Protocol::Icmp);
-        assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo }))));
+        assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo, node: Some(beta()) }))));
         far.run(
             "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
              add rule netdev port in arp operation request drop'",

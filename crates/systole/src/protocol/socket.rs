@@ -8,6 +8,9 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 
+/// The group whose members may read (Heartbeat's).
+pub const READERS: &str = "haclient";
+
 /// Binds `path`: mode 0660 and group `readers` where that group exists and may be given, else 0600.
 ///
 /// # Errors

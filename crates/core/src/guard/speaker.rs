@@ -17,7 +17,7 @@ const LIVES_MAX: usize = 4;
 type Number = (Generation, Sequence);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Witness {
+pub(super) struct Speaker {
     pub(super) name: NodeName,
     /// Heard before this life of ours.
     floor: Number,
@@ -40,10 +40,10 @@ pub(super) struct Witness {
     pub(super) examined: Option<Duration>,
 }
 
-impl Witness {
-    pub(super) fn new(name: NodeName, floor: Number) -> Witness {
+impl Speaker {
+    pub(super) fn new(name: NodeName, floor: Number) -> Speaker {
         let nothing = Number::default();
-        Witness {
+        Speaker {
             name,
             floor,
             highest: floor,
@@ -205,7 +205,7 @@ impl Witness {
     /// How far it was heard is about to be written to disk.
     ///
     /// # Errors
-    /// As [`Witness::is_named`].
+    /// As [`Speaker::is_named`].
     pub(super) fn is_remembered(&mut self, number: Number) -> Result<(), String> {
         let before = self.remembered.max(self.floor);
         self.remembered = before.max(number);

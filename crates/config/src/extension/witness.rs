@@ -1,0 +1,239 @@
+//! `#@ witness`: a machine, or a folder that is mounted, reached by SSH, or kept in an object store.
+//! Not here: how it votes (systole-core), reaching it (systole).
+
+use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::words::{Spanned, Word};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use systole_core::{NodeName, ThirdVoice};
+
+const FORMS: &str =
+    "the forms are: NAME, NAME ADDRESS, ssh:USER@HOST/FOLDER, dir:/FOLDER, s3:https://HOST/BUCKET/FOLDER";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Witness {
+    /// `host` is its name unless another one was given. Without a port it is that of `udpport`.
+    Machine {
+        name: NodeName,
+        host: String,
+        port: Option<u16>,
+    },
+    Folder(Folder),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Folder {
+    Dir {
+        path: String,
+    },
+    /// `login` is `USER@HOST` or `HOST`. A path without a slash in front is below the home of that user.
+    Ssh {
+        login: String,
+        port: Option<u16>,
+        path: String,
+    },
+    /// `server` is `https://HOST[:PORT]`. `prefix` is empty, or ends with a slash.
+    S3 {
+        server: String,
+        bucket: String,
+        prefix: String,
+        region: Option<String>,
+    },
+}
+
+impl fmt::Display for Folder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Folder::Dir { path } => write!(f, "dir:{path}"),
+            Folder::Ssh { login, port: None, path } => write!(f, "ssh:{login}/{path}"),
+            Folder::Ssh { login, port: Some(port), path } => write!(f, "ssh:{login}:{port}/{path}"),
+            Folder::S3 { server, bucket, prefix, .. } => {
+                write!(f, "s3:{}", format!("{server}/{bucket}/{prefix}").trim_end_matches('/'))
+            }
+        }
+    }
+}
+
+impl Witness {
+    pub(crate) fn voice(&self, deadtime: Duration) -> ThirdVoice {
+        match self {
+            Witness::Machine { name, .. } => ThirdVoice::Machine(name.clone()),
+            Witness::Folder(folder) => {
+                // An object store charges for each request.
+                let least = Duration::from_secs(if matches!(folder, Folder::S3 { .. }) { 60 } else { 2 });
+                ThirdVoice::Folder { name: folder.to_string(), look_every: deadtime.max(least) }
+            }
+        }
+    }
+}
+
+/// The values of the line; `None` for one with a fault, which is told.
+pub(super) fn ha_cf(
+    page: Page<'_>,
+    word: &Word,
+    values: &[Word],
+    found: &mut Vec<Diagnostic>,
+) -> Option<Spanned<Witness>> {
+    let read = match values {
+        [] => Err((word, "missing-value", "nothing follows")),
+        [first] => parse(&first.text, None).map_err(|why| (first, "bad-value", why)),
+        [first, second] => {
+            let blamed = if parse(&first.text, None).is_ok() { second } else { first };
+            parse(&first.text, Some(&second.text)).map_err(|why| (blamed, "bad-value", why))
+        }
+        [_, _, third, ..] => Err((third, "several-values", "one too many")),
+    };
+    let fault = |(at, code, why): (&Word, &'static str, &str)| {
+        // What was put in front of the host may be a password.
+        let place = if at.text.contains('@') && at.text.matches(':').count() > 1 { Page::at_masked } else { Page::at };
+        found.push(place(&page, Severity::Error, code, &at.span, "this is no witness").label(why).note(FORMS));
+    };
+    read.map_err(fault)
+        .ok()
+        .map(|value| Spanned { value, span: word.span.start..values.last().unwrap_or(word).span.end })
+}
+
+fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
+    let Some((kind, rest)) = first.split_once(':') else {
+        if first.contains(['/', '@']) {
+            return Err("a folder needs `dir:` or `ssh:` in front");
+        }
+        if first.parse::<IpAddr>().is_ok() {
+            return Err("its name comes first, as `uname -n` prints it there, and then the address");
+        }
+        let name = NodeName::new(first).map_err(|_| "a name has letters, digits, `.`, `_` and `-`")?;
+        let (host, port) = second.map_or_else(|| Ok((name.to_string(), None)), host_and_port)?;
+        return Ok(Witness::Machine { name, host, port });
+    };
+    Ok(Witness::Folder(match (kind.to_ascii_lowercase().as_str(), second) {
+        ("s3", second) => s3(rest, second)?,
+        ("dir" | "ssh", Some(_)) => return Err("one too many; the path of a folder has no blanks"),
+        ("dir", None) if rest.starts_with('/') => {
+            Folder::Dir { path: format!("/{}", path(rest.trim_start_matches('/'))?) }
+        }
+        ("dir", None) => return Err("the path must begin with `/`"),
+        ("ssh", None) => ssh(rest)?,
+        ("http" | "https", _) => return Err("an object store needs `s3:` in front"),
+        _ => return Err("the kinds of folder are `ssh:`, `dir:` and `s3:`"),
+    }))
+}
+
+/// Also as people know it from URLs (`ssh://HOST/srv/ha`) and from scp (`HOST:/srv/ha`, `HOST:ha`).
+fn ssh(text: &str) -> Result<Folder, &'static str> {
+    let (url, text) = text.strip_prefix("//").map_or((false, text), |text| (true, text));
+    let (user, text) = text.split_once('@').map_or((None, text), |(user, text)| (Some(user), text));
+    if user.is_some_and(|user| !is_plain(user)) {
+        return Err(
+            "a user has letters, digits, `.`, `_` and `-`; there is no password, `systole witness setup` makes a key",
+        );
+    }
+    let end = text.find(']').map_or(0, |at| at + 1);
+    let (host, rest) = text.split_at(text[end..].find([':', '/']).map_or(text.len(), |at| end + at));
+    let port = rest.strip_prefix(':').and_then(|rest| rest.split_once('/')).and_then(|(port, _)| port.parse().ok());
+    let folder = match (rest.strip_prefix(':'), rest.find('/')) {
+        (Some(scp), _) if port.is_none() => scp,
+        (_, Some(at)) if url => &rest[at..],
+        (_, Some(at)) => &rest[at + 1..],
+        (_, None) => "",
+    };
+    let folder = folder.strip_prefix("/~/").or_else(|| folder.strip_prefix("~/")).unwrap_or(folder);
+    let (host, _) = host_and_port(host)?;
+    let login = user.map_or_else(|| host.clone(), |user| format!("{user}@{host}"));
+    Ok(Folder::Ssh { login, port, path: path(folder)? })
+}
+
+fn s3(text: &str, second: Option<&str>) -> Result<Folder, &'static str> {
+    let (scheme, rest) = text.split_once("://").unwrap_or_default();
+    let scheme = scheme.to_ascii_lowercase();
+    let (place, rest) = rest.split_once('/').filter(|_| scheme == "https" || scheme == "http").unwrap_or_default();
+    if place.contains('@') {
+        return Err("its keys do not belong into ha.cf: `systole witness setup` asks for them");
+    }
+    let rest = path(rest).map_err(|_| "write s3:https://HOST/BUCKET/FOLDER, with the bucket behind the host")?;
+    host_and_port(place)?;
+    let (bucket, prefix) =
+        rest.split_once('/').map_or((&*rest, String::new()), |(bucket, prefix)| (bucket, format!("{prefix}/")));
+    let region = second.map(|word| word.strip_prefix("region=").filter(|region| is_plain(region)).map(str::to_owned));
+    let region = region.map(|region| region.ok_or("only `region=NAME` may follow")).transpose()?;
+    Ok(Folder::S3 {
+        server: format!("{scheme}://{}", place.to_ascii_lowercase()),
+        bucket: bucket.to_owned(),
+        prefix,
+        region,
+    })
+}
+
+fn host_and_port(text: &str) -> Result<(String, Option<u16>), &'static str> {
+    if let Ok(ip) = text.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
+        return Ok((ip.to_string(), None));
+    }
+    let (host, port) = match (text.parse::<SocketAddr>(), text.split_once(':')) {
+        (Ok(address), _) => (address.ip().to_string(), Some(address.port())),
+        (_, Some((host, port))) if is_plain(host) => (host.to_ascii_lowercase(), Some(port.parse().unwrap_or(0))),
+        _ if is_plain(text) => (text.to_ascii_lowercase(), None),
+        _ => return Err("this is neither the name nor the address of a machine"),
+    };
+    if port == Some(0) { Err("a port is 1 to 65535") } else { Ok((host, port)) }
+}
+
+/// It stands in a command line and in a URL as it is, so it has nothing that either would read.
+fn path(text: &str) -> Result<String, &'static str> {
+    let text = text.trim_end_matches('/');
+    match text.strip_prefix('/').unwrap_or(text) {
+        "" => Err("the folder is missing"),
+        parts if parts.split('/').all(is_plain) => Ok(text.to_owned()),
+        _ => Err("a path has letters, digits, `.`, `_`, `-` and `/`"),
+    }
+}
+
+/// No program takes it for an option.
+fn is_plain(text: &str) -> bool {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !text.is_empty() && !text.starts_with('-') && text.bytes().all(plain)
+}
+
+#[cfg(test)]
+#[test]
+fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
+    for (line, expected) in [
+        ("Pi", "pi pi None"),
+        ("pi 10.1.0.9", "pi 10.1.0.9 None"),
+        ("pi Pi.example.org:6940", "pi pi.example.org Some(6940)"),
+        ("pi [fd00::9]:695", "pi fd00::9 Some(695)"),
+        ("pi fd00::9", "pi fd00::9 None"),
+        ("DIR:/mnt/nas/ha/", "dir:/mnt/nas/ha"),
+        ("ssh:ha@nas/ha", "ssh:ha@nas/ha"),
+        ("ssh:ha@nas:ha", "ssh:ha@nas/ha"),
+        ("ssh:ha@nas:~/ha", "ssh:ha@nas/ha"),
+        ("ssh:ha@nas:/srv/ha", "ssh:ha@nas//srv/ha"),
+        ("ssh://ha@nas:2222/srv/ha", "ssh:ha@nas:2222//srv/ha"),
+        ("ssh:[fd00::9]:22/ha", "ssh:fd00::9:22/ha"),
+        ("s3:HTTPS://S3.example.org/b/ha/ region=fsn1", "s3:https://s3.example.org/b/ha"),
+        ("s3:http://10.1.0.9:9000/b", "s3:http://10.1.0.9:9000/b"),
+        ("10.1.0.9", "its name comes first"),
+        ("pi pi:0", "a port is"),
+        ("/mnt/nas", "a folder needs"),
+        ("dir:mnt", "the path must"),
+        ("dir:/", "the folder is missing"),
+        ("dir:/mnt/$(reboot)", "a path has"),
+        ("ssh:ha@nas", "the folder is missing"),
+        ("ssh:-oProxyCommand=x/ha", "this is neither"),
+        ("ssh:ha:secret@nas/ha", "a user has"),
+        ("s3://bucket/ha", "write s3:https"),
+        ("s3:https://key:secret@host/b", "its keys do not"),
+        ("https://host/b", "an object store"),
+        ("nfs:nas/ha", "the kinds of folder"),
+    ] {
+        let mut words = line.split(' ');
+        let read = match parse(words.next().unwrap_or_default(), words.next()) {
+            Ok(Witness::Machine { name, host, port }) => format!("{name} {host} {port:?}"),
+            Ok(Witness::Folder(folder)) => folder.to_string(),
+            Err(why) => why.chars().take(expected.len()).collect(),
+        };
+        assert_eq!(read, expected, "{line}");
+    }
+}

@@ -1,0 +1,67 @@
+//! The last of three nodes, after the others have left in good order. The second one to leave promises, on its disk, not to count
+//! the last one out until that has heard it again. So no majority can form against the last one, and it needs no lease.
+//! Not here: writing the promise (stepping.rs).
+
+use super::Disk;
+use crate::cluster::Cluster;
+use crate::peer::Peer;
+use crate::vote::{Rule, Seat, ThirdVoice};
+use std::time::Duration;
+
+/// A node leaves without its promise if the disk takes longer.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(1);
+
+fn stays(peer: &Peer) -> bool {
+    peer.is_alive() && !peer.is_leaving()
+}
+
+impl Cluster {
+    fn is_one_of_three(&self) -> bool {
+        self.third_voice() == Some(&ThirdVoice::Node) && self.rule() == Rule::Majority
+    }
+
+    /// The node to which this one should be bound from now on.
+    pub(super) fn next_spared(&self) -> Option<Seat> {
+        let (spared, leaves) = (self.voices.agreed.spares, self.life.is_leaving());
+        if spared.is_some() {
+            let heard_us = |peer: &Peer| Some(self.seat(&peer.name)) == spared && self.answered_by(peer).is_some();
+            return spared.filter(|_| leaves || !self.peers.values().any(heard_us));
+        }
+        let alone = leaves && self.is_one_of_three() && self.peers.values().any(Peer::is_gone);
+        let last = self.peers.values().find(|peer| alone && stays(peer)).map(|peer| self.seat(&peer.name));
+        last.filter(|last| self.voices.ballot.out != Some(*last))
+    }
+
+    /// The goodbye waits, so that the last node hears the promise.
+    pub(crate) fn is_promising(&self) -> bool {
+        self.is_one_of_three()
+            && matches!(self.voices.disk, Disk::Writing(since) if !self.clock.due(since + WRITTEN_WITHIN))
+    }
+
+    /// Takes a promise in the moment in which it is heard. It is void once a node is back, which may hold groups from then on.
+    pub(super) fn settle_last(&mut self) {
+        let (me, now) = (Some(self.seat(&self.settings.me)), Some(self.clock.now));
+        let promises = |peer: &Peer| {
+            let fresh = peer.heard.last == now && self.answered_by(peer) >= Some(self.clock.now - self.deadtime());
+            fresh && self.word_of(peer).is_some_and(|word| word.spares == me)
+        };
+        let promised =
+            self.is_one_of_three() && self.voices.agreed.spares.is_none() && self.peers.values().any(promises);
+        let (before, company) = (self.voices.vouched, self.peers.values().any(stays));
+        self.voices.vouched = (before || promised) && !company;
+        if before && company {
+            // Its first answer is still to come, and it counts no silence from before this moment.
+            self.voices.by_node = now;
+        }
+    }
+
+    /// The node whose promise protects that silent peer.
+    pub(super) fn spared_by(&self, silent: &Peer) -> Option<&crate::NodeName> {
+        let seat = Some(self.seat(&silent.name));
+        let other = self
+            .peers
+            .values()
+            .find(|peer| peer.is_alive() && self.word_of(peer).is_some_and(|word| word.spares == seat));
+        if self.voices.agreed.spares == seat { Some(&self.settings.me) } else { other.map(|peer| &peer.name) }
+    }
+}

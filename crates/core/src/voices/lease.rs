@@ -1,0 +1,142 @@
+//! The right of a holder to stay while a third voice counts. It lasts for a lease from the newest beat that another voice has
+//! answered. A sign lets others take earlier than that, so on the same sign the holder stands back: its addresses are off until a
+//! voice answers, and its services run on. Not here: the signs (peer/signs.rs), the kernel's lifetime (group/addresses.rs).
+
+use super::Disk;
+use crate::beat::ClaimState;
+use crate::cluster::Cluster;
+use crate::group::{Group, Move};
+use crate::output::{Event, Output};
+use crate::peer::Peer;
+use crate::question::Probing;
+use crate::time::{Moment, ms32};
+use crate::vote::{Rule, Seat};
+use std::time::Duration;
+
+/// After a sign, the voices get this long to answer. With it a holder is gone 20 ms before the earliest verdict by the pulse.
+const RESPITE: Duration = Duration::from_millis(80);
+
+impl Cluster {
+    /// From when the lease counts, if one is needed: nothing inside if no voice has answered yet.
+    pub(crate) fn lease_from(&self) -> Option<Option<Moment>> {
+        self.rule().lease_from(self.voices.by_node, self.voices.by_witness).filter(|_| !self.voices.vouched)
+    }
+
+    pub(crate) fn has_lease(&self) -> bool {
+        self.lease_from().is_none_or(|from| self.lasts(from))
+    }
+
+    /// May this node put addresses up now?
+    pub(crate) fn may_start(&self) -> bool {
+        self.has_lease() && self.voices.withheld.is_empty()
+    }
+
+    fn lasts(&self, from: Option<Moment>) -> bool {
+        from.is_some_and(|from| !self.clock.due(from + self.settings.timing.lease()))
+    }
+
+    /// Has it been due for renewal for that long?
+    pub(super) fn is_lease_old(&self, by: Duration) -> bool {
+        let from = self.rule().lease_from(self.voices.by_node, self.voices.by_witness);
+        from.is_some_and(|from| from.is_none_or(|from| self.clock.due(from + self.settings.timing.renewal() + by)))
+    }
+
+    /// From when the kernel's lifetime of the addresses counts, after a beat at that moment.
+    pub fn lifetime_from(&self, said: Moment) -> Moment {
+        let lag = self.settings.timing.lifetime_lag();
+        self.lease_from().map_or(said, |from| from.map_or(Moment::default(), |from| said.min(from + lag)))
+    }
+
+    /// Could another node take that group from this one by a sign?
+    pub(crate) fn stands_back_with(&self, group: &Group) -> bool {
+        let early = !group.settings.once && group.settings.probe == Probing::On;
+        early && group.has_addresses() && self.rule() != Rule::Pair && !self.is_left_alone(group)
+    }
+
+    pub(crate) fn may_stand_back(&self) -> bool {
+        self.groups.iter().any(|group| self.stands_back_with(group))
+    }
+
+    /// During a maintenance that all know of nobody takes it, so it needs no lease.
+    fn is_left_alone(&self, group: &Group) -> bool {
+        self.is_maintained(group.settings.id) && self.peers.values().all(|peer| self.goes_by_our_pause(peer))
+    }
+
+    fn respite(&self) -> Option<Duration> {
+        // A holder that asks for patience with others gets as much itself.
+        Some(RESPITE.max(self.settings.timing.fastdead().floor()? / 2))
+    }
+
+    /// [`Vote::backs_ms`](crate::vote::Vote::backs_ms). It is a promise, so it needs the pulse of every living node.
+    pub(super) fn backs_ms(&self) -> u32 {
+        let noticed = |peer: &Peer| peer.pulse.answers.map(|protocol| protocol.pace().missing_after());
+        let mut living = self.peers.values().filter(|peer| peer.is_alive()).map(noticed);
+        let slowest = living.try_fold(Duration::ZERO, |slowest, noticed| Some(slowest.max(noticed?)));
+        slowest
+            .zip(self.respite())
+            .filter(|_| self.may_stand_back())
+            .map_or(0, |(noticed, respite)| ms32(noticed + respite))
+    }
+
+    /// A person says that both other voices are gone. That counts until one of them is heard.
+    pub(crate) fn vouch(&mut self) {
+        self.voices.vouched = self.rule() != Rule::Pair;
+        if self.voices.agreed.spares.take().is_some() {
+            self.voices.disk = Disk::Unknown;
+        }
+    }
+
+    pub(super) fn settle_lease(&mut self) {
+        let me = Some(Seat::of(&self.settings.me, &self.settings.nodes));
+        let refused = self.voices.row.barred || self.voices.contact.out == me;
+        let answered = self.rule() == Rule::Majority && self.lasts(self.voices.by_witness);
+        if answered || refused && !self.is_witness_lost() {
+            self.voices.vouched = false;
+        }
+        // What waited during a stall may hold the answer.
+        if self.clock.stalls.draining {
+            return;
+        }
+        let (leased, stands_back) = (self.has_lease(), self.weigh_doubt());
+        for index in 0..self.groups.len() {
+            let group = &self.groups[index];
+            // Hands would put the addresses up again for a start, and a stop needs them no more.
+            let busy = stands_back && self.stands_back_with(group) && group.here() != ClaimState::Running;
+            if group.has_addresses() && !self.is_left_alone(group) && (!leased || busy) {
+                self.give_up(index, &Move::Outvoted);
+            }
+        }
+        let withheld = self.groups.iter().filter(|group| stands_back && self.stands_back_with(group));
+        let withheld: Vec<_> = withheld.map(|group| group.settings.id).collect();
+        if withheld != self.voices.withheld {
+            // What was given up meanwhile does not come back.
+            if withheld.is_empty() != self.voices.withheld.is_empty() && leased && self.may_stand_back() {
+                self.tell(Event::StandsBack { over: withheld.is_empty() });
+            }
+            self.voices.withheld.clone_from(&withheld);
+            self.outbox.push(Output::Withhold { groups: withheld });
+        }
+    }
+
+    /// True while this node stands back.
+    fn weigh_doubt(&mut self) -> bool {
+        let (Some(from), Some(respite)) = (self.lease_from().filter(|_| self.may_stand_back()), self.respite()) else {
+            self.voices.doubt = None;
+            return false;
+        };
+        let unanswered = |at: &Moment| from < Some(*at);
+        let signs = self.peers.values().filter_map(|peer| self.first_sign(peer)).filter(unanswered).min();
+        // A pulse that is back soon was no sign. Later the other node may have taken over, and only its word says.
+        let before = self.voices.doubt.filter(unanswered);
+        let before = before.filter(|at| signs.is_some() || self.clock.now >= *at + respite);
+        self.voices.doubt = before.or(signs);
+        self.voices.doubt.is_some_and(|at| self.clock.due(at + respite))
+    }
+
+    /// Before hands starts anything of a group again, which would put its addresses up.
+    pub(crate) fn give_up_if_withheld(&mut self, index: usize) {
+        if self.voices.withholds(self.groups[index].settings.id) {
+            self.give_up(index, &Move::Outvoted);
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! The rules of the third voice, tried exhaustively: one group, two nodes, time in ticks. In each tick any message may be lost, and
+//! anybody may crash at any moment. No node may take by silence what the other one holds, unless both follow the rule of a pair.
+//! The decisions are the shipped ones (`Rule`, `Ballot`, `Row`). Not here: signs, and machines that stand still (systole-sim).
+
+mod folder;
+mod machine;
+
+use crate::vote::Rule;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
+
+/// In ticks. A lease counts from the sending of what was answered, patience from the last hearing.
+#[derive(Debug, Clone, Copy)]
+struct Game {
+    lease: u8,
+    patience: u8,
+    mistake: Option<Mistake>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mistake {
+    /// From `Pair` to `Majority` in one step.
+    NoTransit,
+    /// A witness that was restarted calls a node dead at once.
+    Forgetful,
+    /// A taker does not wait for a quiet folder.
+    Blind,
+    /// A holder believes a creation that failed.
+    Late,
+}
+
+const RIGHT: Game = Game { lease: 2, patience: 3, mistake: None };
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Node {
+    holds: bool,
+    /// The number of its rule, and by how much that of the other node was ahead when it was heard last.
+    number: u8,
+    lead: i8,
+    /// Ages: of what it heard of the other node, and of its newest words that the other node and the witness have answered.
+    heard: u8,
+    by_node: u8,
+    by_witness: u8,
+}
+
+/// Two holders.
+#[derive(Debug, PartialEq, Eq)]
+struct Doubled;
+
+impl Node {
+    fn pair(game: Game) -> [Node; 2] {
+        [true, false].map(|holds| Node { holds, number: 0, lead: 0, heard: 0, by_node: 0, by_witness: game.lease })
+    }
+
+    fn rule(self) -> Rule {
+        Rule::of(self.number.into())
+    }
+
+    fn older(self, Game { lease, patience, .. }: Game) -> Node {
+        let (by_node, by_witness) = ((self.by_node + 1).min(lease), (self.by_witness + 1).min(lease));
+        let leased =
+            self.rule().lease_from(Reverse(by_node), Reverse(by_witness)).is_none_or(|Reverse(age)| age < lease);
+        Node { holds: self.holds && leased, heard: (self.heard + 1).min(patience), by_node, by_witness, ..self }
+    }
+
+    /// Of two holders that hear each other, the second one gives way.
+    fn hear(&mut self, other: Node, second: bool, game: Game) {
+        let lead = (other.number + 4 - self.number) % 4;
+        assert!(lead != 2 || game.mistake == Some(Mistake::NoTransit), "two steps apart: {self:?} {other:?}");
+        (self.lead, self.heard) = ([0, 1, 0, -1][usize::from(lead)], 0);
+        self.holds &= !(second && other.holds);
+        self.by_node = if other.holds { self.by_node } else { self.by_node.min(other.heard) };
+    }
+
+    /// To the next rule, whether the witness works or not.
+    fn step(self, game: Game) -> Option<Node> {
+        let number = u64::from(self.number) + 4;
+        let theirs = number.checked_add_signed(self.lead.into())?;
+        let next = [true, false].into_iter().find_map(|works| Rule::step(number, (theirs, theirs), works));
+        let next = (next.filter(|_| self.by_node < game.lease)? % 4) as u8;
+        Some(match game.mistake {
+            Some(Mistake::NoTransit) => Node { number: (next + 1) % 4, lead: 0, ..self },
+            _ => Node { number: next, lead: self.lead - 1, ..self },
+        })
+    }
+
+    fn take(self, other: Node) -> Result<Node, Doubled> {
+        let excused = self.rule() == Rule::Pair && other.rule() == Rule::Pair;
+        if other.holds && !excused { Err(Doubled) } else { Ok(Node { holds: true, ..self }) }
+    }
+
+    /// What a node can do without the witness. True: it has crashed, and only its rule is on its disk.
+    fn alone(nodes: [Node; 2], me: usize, game: Game) -> impl Iterator<Item = ([Node; 2], bool)> {
+        let (node, other) = (nodes[me], nodes[1 - me]);
+        let crashed = Node { holds: false, lead: -1, heard: 0, by_node: game.lease, by_witness: game.lease, ..node };
+        let given = [Node { holds: false, ..node }, Node { holds: true, by_node: 0, ..other }];
+        let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
+        let all = [node.step(game).map(|node| ([node, other], false)), Some(([crashed, other], true)), given];
+        all.into_iter()
+            .flatten()
+            .map(move |([node, other], crashed)| (if me == 0 { [node, other] } else { [other, node] }, crashed))
+    }
+}
+
+/// Every state that can be reached. `steps` adds those that follow from one.
+fn explore<S: Ord + Copy>(
+    start: S,
+    steps: impl Fn(S, &mut Vec<S>) -> Result<(), Doubled>,
+) -> Result<BTreeSet<S>, Doubled> {
+    let (mut seen, mut open, mut next) = (BTreeSet::from([start]), VecDeque::from([start]), Vec::new());
+    while let Some(state) = open.pop_front() {
+        steps(state, &mut next)?;
+        next.sort_unstable();
+        next.dedup();
+        open.extend(next.drain(..).filter(|state| seen.insert(*state)));
+    }
+    Ok(seen)
+}
+
+/// A rule that never takes anything would be safe too.
+fn was_taken([_, node]: [Node; 2], game: Game) -> bool {
+    node.holds && node.rule() == Rule::Majority && node.heard == game.patience && node.by_witness == 0
+}
+
+fn mistaken(mistakes: &[Mistake]) -> impl Iterator<Item = Game> {
+    let long = Game { lease: RIGHT.patience + 1, ..RIGHT };
+    mistakes.iter().map(|mistake| Game { mistake: Some(*mistake), ..RIGHT }).chain([long])
+}

@@ -1,0 +1,113 @@
+//! A node asks the third voice to count a silent one out, and takes nothing before it has.
+//! Not here: how a voice decides (ballot.rs, row.rs), all other grounds (group/safety.rs).
+
+use crate::beat::ClaimState;
+use crate::cluster::Cluster;
+use crate::decision::Silent;
+use crate::group::safety::Doubt;
+use crate::names::NodeName;
+use crate::peer::{Peer, Presence};
+use crate::status::Verdict;
+use crate::time::Moment;
+use crate::vote::{Cause, Motion, Rule, Seat, ThirdVoice};
+
+impl Cluster {
+    pub(super) fn seat(&self, node: &NodeName) -> Seat {
+        Seat::of(node, &self.settings.nodes)
+    }
+
+    /// Since when only a vote says that this peer holds nothing.
+    pub(crate) fn gone_since(&self, peer: &Peer) -> Option<Moment> {
+        match peer.presence {
+            Presence::Dead(Silent { verdict, .. }) => Some(verdict),
+            Presence::Left if !self.counts_alone(peer) => peer.heard.last,
+            Presence::Left | Presence::NeverHeard | Presence::Alive { .. } => None,
+        }
+    }
+
+    pub(super) fn motion(&self) -> Option<Motion> {
+        let wishes = self.groups.iter().any(|g| g.here() == ClaimState::Want || g.leftover().is_some());
+        let gone = self.peers.values().find(|peer| wishes && self.gone_since(peer).is_some());
+        let asked =
+            gone.filter(|_| self.rule() == Rule::Majority).and_then(|peer| Some((&peer.name, self.cause(peer)?)));
+        let taken = || {
+            let mut holds = self.groups.iter().filter_map(|group| group.hold());
+            let from = holds.find_map(|hold| hold.taken_from.as_ref().map(|(node, _)| node).or(hold.rival.as_ref()));
+            from.map(|node| (node, Cause::Taken))
+        };
+        asked.or_else(taken).map(|(node, cause)| Motion { against: self.seat(node), cause })
+    }
+
+    fn cause(&self, peer: &Peer) -> Option<Cause> {
+        if self.clock.due(peer.heard.silence.reaches(self.deadtime())) {
+            return Some(Cause::Silence);
+        }
+        // One that missed this node when it was heard last may have a lease from the third voice since.
+        let unaware = self.word_of(peer).is_some_and(|word| !word.misses(self.seat(&self.settings.me)));
+        (unaware && (peer.is_down() || peer.is_dead_by(Verdict::Early))).then_some(Cause::Sign)
+    }
+
+    /// Does the third voice count that peer out, in answer to something that was said since it is gone?
+    pub(super) fn is_seconded(&self, peer: &Peer) -> bool {
+        let (Some(since), out) = (self.gone_since(peer), Some(self.seat(&peer.name))) else { return false };
+        let lately = since.max(self.clock.now - self.settings.timing.lease());
+        match self.third_voice() {
+            Some(ThirdVoice::Machine(_)) => self.voices.contact.out == out && self.voices.by_witness >= Some(lately),
+            Some(ThirdVoice::Folder { .. }) => self.voices.row.won && self.voices.by_witness >= Some(lately),
+            Some(ThirdVoice::Node) => self.third_node(peer).is_some_and(|third| {
+                self.word_of(third).is_some_and(|word| word.out == out) && self.answered_by(third) >= Some(lately)
+            }),
+            None => false,
+        }
+    }
+
+    fn third_node(&self, beside: &Peer) -> Option<&Peer> {
+        self.peers.values().find(|third| third.name != beside.name && third.is_alive())
+    }
+
+    /// May this node act on the silence of that peer? Gives the voice that agrees, if one had to.
+    pub(crate) fn vote_on(&self, peer: &Peer) -> Result<Option<String>, Doubt> {
+        let (rule, silent) = (self.rule(), peer.name.clone());
+        let Some(third) = self.third_voice().filter(|_| rule != Rule::Pair && !self.voices.vouched) else {
+            return Ok(None);
+        };
+        let node = self.third_node(peer);
+        let voice = node.map_or_else(|| third.to_string(), |node| node.name.to_string());
+        if let Some(by) = self.spared_by(peer) {
+            return Err(Doubt::LeftAlone { silent, by: by.clone() });
+        }
+        if rule.takes(self.is_seconded(peer)) {
+            return Ok(Some(voice));
+        }
+        let unreached = self.is_witness_lost() || *third == ThirdVoice::Node && node.is_none();
+        // A voice may have heard it a little later than this node did, and then waits as much longer.
+        let asked = peer.heard.silence.reaches(self.deadtime()).max(self.gone_since(peer).unwrap_or_default());
+        Err(match rule {
+            Rule::Majority if unreached || !self.is_agreed_folder() => Doubt::NoVoice { silent, voice },
+            Rule::Majority if node.is_some_and(|third| self.misses_too(third, peer)) => Doubt::AsksVoice,
+            Rule::Majority if self.clock.due(asked + self.patience() + self.settings.timing.witness_within()) => {
+                Doubt::HeardBy { silent, voice }
+            }
+            Rule::Majority => Doubt::AsksVoice,
+            _ => Doubt::BetweenRules { silent },
+        })
+    }
+
+    /// Why no vote is to be had, if waiting a moment does not end that.
+    pub(crate) fn vote_refused(&self) -> Option<Doubt> {
+        let gone = self.peers.values().filter(|peer| self.gone_since(peer).is_some());
+        gone.filter_map(|peer| self.vote_on(peer).err()).find(|doubt| !doubt.is_passing())
+    }
+
+    pub(crate) fn misses_too(&self, third: &Peer, silent: &Peer) -> bool {
+        self.word_of(third).is_some_and(|word| word.misses(self.seat(&silent.name)))
+    }
+
+    /// Of three nodes this one misses one that the third hears. It would get no vote, so free groups are for that third.
+    pub(crate) fn is_half_deaf(&self) -> bool {
+        let speaks = |third: &&Peer| self.word_of(third).is_some();
+        let heard =
+            |peer: &Peer| self.third_node(peer).filter(speaks).is_some_and(|third| !self.misses_too(third, peer));
+        self.rule() == Rule::Majority && self.peers.values().any(|peer| self.gone_since(peer).is_some() && heard(peer))
+    }
+}

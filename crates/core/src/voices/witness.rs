@@ -1,0 +1,104 @@
+//! A witness machine: it answers each beat of two nodes, and keeps nothing on disk.
+//! Not here: how it votes (ballot.rs), sockets and keys (systole, witness).
+
+use super::ballot::{Ballot, Voter};
+use crate::beat::{BEAT_WITH_VOTE, Beat, Hears};
+use crate::message::{Body, Message, NodeState};
+use crate::names::{Generation, NodeName, Sequence};
+use crate::status::Witnessed;
+use crate::time::{Moment, ms};
+use crate::vote::{Rule, Seat, Vote};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The witness of one pair. Times come with the beats, so it needs no more of their files than the names.
+#[derive(Debug, Clone)]
+pub struct Witness {
+    me: NodeName,
+    generation: Generation,
+    said: Sequence,
+    started: Moment,
+    nodes: [Watched; 2],
+    ballot: Ballot,
+}
+
+#[derive(Debug, Clone)]
+struct Watched {
+    name: NodeName,
+    /// Its newest beat.
+    newest: Option<((Generation, Sequence), Moment, Vote)>,
+    /// For how long it said that its addresses stay without a daemon.
+    restarts: Duration,
+}
+
+impl Witness {
+    pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> Witness {
+        nodes.sort();
+        let nodes = nodes.map(|name| Watched { name, newest: None, restarts: Duration::ZERO });
+        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot: Ballot::default() }
+    }
+
+    /// The answer to an authentic message, if it is a beat with a vote. A copy or a recording changes nothing, and is answered
+    /// all the same: a node that has lost its disk learns from that which life to step past.
+    pub fn hear(&mut self, now: Moment, message: &Message) -> Option<Message> {
+        let Body::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else { return None };
+        let (number, word) = (message.generation.zip(message.sequence)?, beat.vote?);
+        let place = self.nodes.iter().position(|node| node.name == message.from)?;
+        if self.nodes[place].newest.is_none_or(|(newest, ..)| newest < number) {
+            self.nodes[place].newest = Some((number, now, word));
+            self.nodes[place].restarts = Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
+            let deadtime = Duration::from_millis(*deadtime_ms);
+            self.ballot.weigh(self.voter(place, deadtime, now), self.voter(1 - place, deadtime, now));
+        }
+        let ((generation, sequence), ..) = self.nodes[place].newest?;
+        let hears = vec![Hears { node: message.from.clone(), generation, sequence }];
+        self.said = Sequence(self.said.0.saturating_add(1));
+        Some(say(&self.me, (self.generation, self.said), None, hears, Vote { out: self.ballot.out, ..Vote::default() }))
+    }
+
+    fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> Voter {
+        let Watched { newest, restarts, .. } = self.nodes[place];
+        let silence = now.since(newest.map_or(self.started, |(_, at, _)| at));
+        Voter {
+            seat: Seat(place as u8),
+            silence,
+            patience: deadtime.max(restarts),
+            word: newest.map(|(.., word)| word),
+        }
+    }
+
+    /// A beat by which a command tries the way from that node. It is older than any real one, and gives no vote back.
+    pub fn trial(node: &NodeName, deadtime: Duration) -> Message {
+        let vote = Vote { misses: u8::MAX, ..Vote::default() };
+        say(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Vec::new(), vote)
+    }
+
+    /// The node that it counts out.
+    pub fn out(&self) -> Option<&NodeName> {
+        self.nodes.get(usize::from(self.ballot.out?.0)).map(|node| &node.name)
+    }
+
+    /// What it knows of each node.
+    pub fn status(&self, now: Moment) -> Vec<Witnessed> {
+        let of = |(node, seat): (&Watched, u8)| Witnessed {
+            node: node.name.clone(),
+            last_beat_ms: node.newest.map(|(_, at, _)| ms(now.since(at))),
+            rule: node.newest.map(|(.., word)| Rule::of(word.number)),
+            out: self.ballot.out == Some(Seat(seat)),
+        };
+        self.nodes.iter().zip(0..).map(of).collect()
+    }
+}
+
+fn say(
+    from: &NodeName,
+    number: (Generation, Sequence),
+    deadtime_ms: Option<u64>,
+    hears: Vec<Hears>,
+    vote: Vote,
+) -> Message {
+    let beat = Some(Arc::new(Beat { version: BEAT_WITH_VOTE, hears, vote: Some(vote), ..Beat::default() }));
+    let body = Body::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
+    let (generation, sequence) = (Some(number.0), Some(number.1));
+    Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body }
+}

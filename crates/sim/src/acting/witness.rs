@@ -1,0 +1,162 @@
+//! The witness of a pair: the shipped one as a machine, the ways to it, and addresses that a holder withholds.
+//! Not here: a folder (witness/folder.rs), whether the nodes did right (oracle/votes.rs).
+
+mod folder;
+
+use crate::acting::count_cause;
+use crate::clock::MS;
+use crate::network::Medium;
+use crate::plan::Plan;
+use crate::script::{Ailment, Trouble};
+use crate::world::{Happening, World};
+use folder::{Folder, Request};
+use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoice, Witness};
+
+#[derive(Debug, Clone)]
+pub(crate) struct Witnessing {
+    machine: Option<Witness>,
+    lives: u64,
+    folder: Folder,
+    ailments: Ailments,
+    /// When anything of it was last broken or mended.
+    pub(crate) troubled_at: Option<u64>,
+    /// A node has lost what it had agreed to, or a folder has said yes twice: no rule can keep its promise then.
+    pub(crate) misled: bool,
+}
+
+/// Counts of active faults.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Ailments {
+    down: u32,
+    mute: u32,
+    full: u32,
+    agreeable: u32,
+    slow_ms: u64,
+    /// For each node: nothing passes; no beat passes.
+    cut: [u32; 2],
+    filtered: [u32; 2],
+}
+
+/// What is on its way between a node and the witness.
+#[derive(Debug, Clone)]
+pub(crate) enum Errand {
+    Beat(Message),
+    Answer(Message),
+    Request(Request),
+    /// For that life of hands.
+    Reply(u64, Input),
+}
+
+impl Witnessing {
+    pub(crate) fn of(plan: &Plan) -> Witnessing {
+        let (folder, ailments) = (Folder::marked(1), Ailments::default());
+        Witnessing { machine: machine(plan, 1, 0), lives: 1, folder, ailments, troubled_at: None, misled: false }
+    }
+
+    pub(crate) fn mend(&mut self, now: u64) {
+        (self.ailments, self.troubled_at) = (Ailments::default(), Some(now));
+    }
+
+    /// Has nothing been wrong with it since then?
+    pub(crate) fn is_well_since(&self, since: u64) -> bool {
+        self.ailments == Ailments::default() && self.troubled_at.is_none_or(|at| at < since)
+    }
+}
+
+fn machine(plan: &Plan, life: u64, now: u64) -> Option<Witness> {
+    let ThirdVoice::Machine(name) = plan.third()? else { return None };
+    Some(Witness::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
+}
+
+/// As fast as a clock may be, which is the worst for a lease.
+fn clock(now: u64) -> Moment {
+    Moment(now + now / 100)
+}
+
+impl World {
+    pub(crate) fn trouble_witness(&mut self, trouble: Trouble, on: bool) {
+        let ailments = &mut self.witness.ailments;
+        let causes = match trouble {
+            Trouble::Witness(Ailment::Down) => Some(&mut ailments.down),
+            Trouble::Witness(Ailment::Mute) => Some(&mut ailments.mute),
+            Trouble::Witness(Ailment::Full) => Some(&mut ailments.full),
+            Trouble::Witness(Ailment::Agreeable) => Some(&mut ailments.agreeable),
+            Trouble::Witness(Ailment::CutFrom { node }) | Trouble::Alone { node } => ailments.cut.get_mut(node),
+            Trouble::Filtered { node } => ailments.filtered.get_mut(node),
+            Trouble::Witness(Ailment::Slow { ms }) => {
+                ailments.slow_ms = if on { ms } else { 0 };
+                None
+            }
+            _ => return,
+        };
+        causes.into_iter().for_each(|causes| count_cause(causes, on));
+        self.witness.troubled_at = Some(self.now);
+    }
+
+    pub(crate) fn witness_forgets(&mut self) {
+        self.tell(|_| "the witness forgets everything".into());
+        let witness = &mut self.witness;
+        witness.lives += 1;
+        witness.machine = machine(&self.plan, witness.lives, self.now);
+        (witness.folder, witness.troubled_at) = (Folder::marked(witness.lives as u32), Some(self.now));
+    }
+
+    /// It is on the first network.
+    fn reaches_witness(&self, node: usize) -> bool {
+        let network = self.links.iter().position(|(_, medium)| *medium == Medium::Lan);
+        let ailments = &self.witness.ailments;
+        ailments.down == 0 && ailments.cut[node] == 0 && network.is_none_or(|link| self.is_reached(node, link))
+    }
+
+    fn way_to_witness(&mut self) -> u64 {
+        self.random.span(0, 1) + self.random.below((self.weather.delay_ms + self.witness.ailments.slow_ms) * MS + 1)
+    }
+
+    fn send_errand(&mut self, node: usize, after: u64, errand: Errand) {
+        self.push(self.now + after, Happening::Witness { node, errand: Box::new(errand) });
+    }
+
+    /// A frame between a node and a witness machine, either way.
+    fn send_frame(&mut self, node: usize, errand: Errand) {
+        let passes = self.reaches_witness(node) && self.witness.ailments.filtered[node] == 0;
+        if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.weather.lost()) {
+            let way = self.way_to_witness();
+            self.send_errand(node, way, errand);
+        }
+    }
+
+    pub(crate) fn tell_witness(&mut self, node: usize, said: &Message) {
+        if self.witness.machine.is_some() {
+            self.send_frame(node, Errand::Beat(said.clone()));
+        }
+    }
+
+    pub(crate) fn run_errand(&mut self, node: usize, errand: Errand) {
+        match errand {
+            Errand::Beat(beat) => {
+                let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(clock(self.now), &beat));
+                if let Some(answer) = answer.filter(|_| self.witness.ailments.mute == 0 || self.random.chance(500)) {
+                    self.send_frame(node, Errand::Answer(answer));
+                }
+            }
+            Errand::Answer(message) if self.nodes[node].frozen.is_none() => {
+                self.input(node, Input::Heard { link: self.links[0].0.clone(), message });
+            }
+            Errand::Request(request) => self.reach_folder(node, request),
+            Errand::Reply(hands_life, input) if self.nodes[node].hands_life == hands_life => {
+                self.input(node, input);
+            }
+            Errand::Answer(_) | Errand::Reply(..) => {}
+        }
+    }
+
+    /// Hands takes the addresses of these groups off, and puts those back that it had taken off before.
+    pub(crate) fn withhold(&mut self, index: usize, groups: &[GroupId]) {
+        let node = &mut self.nodes[index];
+        for (group, resource) in node.settings.groups.iter().zip(&mut node.resources).filter(|_| node.hands_up) {
+            let there = resource.holds || resource.withheld;
+            resource.withheld = there && groups.contains(&group.id);
+            resource.holds = there && !resource.withheld;
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The third voice: silence is a ground only where the holder has let go (V1), the rules stay one step apart (V2), and a holder
+//! that can be answered stays (V3). Not here: the witness itself (acting/witness.rs).
+
+use super::{Invariant, Violation};
+use crate::brain::Brain;
+use crate::clock::{MS, SECOND};
+use crate::network::Weather;
+use crate::run::nanos;
+use crate::world::World;
+use systole_core::{Rule, ThirdVoice};
+
+/// The reason of the core, in its sentence.
+const OUTVOTED: &str = "no other voice answers";
+
+impl World {
+    /// The rule that a node follows, or would at its next start.
+    fn rule_of(&self, index: usize) -> Rule {
+        let node = &self.nodes[index];
+        let kept = node.disk.agreed.filter(|_| node.settings.third.is_some());
+        node.core.as_ref().map_or_else(|| kept.map_or(Rule::Pair, |agreed| Rule::of(agreed.number)), Brain::rule)
+    }
+
+    /// Somebody has lost its disk, or spoken in another's name: what the nodes have agreed to is not what they believe.
+    fn is_misled(&self) -> bool {
+        let oracle = &self.oracle;
+        self.witness.misled || oracle.forged_at.iter().chain(&oracle.cloned_at).any(Option::is_some)
+    }
+
+    /// V1: a node starts what another one holds in truth.
+    pub(crate) fn judge_vote(&mut self, index: usize, other: usize, group: usize) {
+        let as_a_pair = self.nodes.len() == 2 && self.rule_of(index) == Rule::Pair;
+        let excused = self.plan.third().is_some() && (self.is_misled() || self.could_not_let_go(index, other, group));
+        if as_a_pair || excused || self.oracle.is_forgetful(other) {
+            return;
+        }
+        let (me, holder) = (&self.nodes[index].name, &self.nodes[other].name);
+        let what = format!("{me} starts group {group} under {:?}, and {holder} holds it", self.rule_of(index));
+        self.oracle.break_rule(Invariant::V1, self.now, what);
+    }
+
+    /// No lease ends on a machine that stands still. Without a daemon only the kernel ends it, and that is late if the taker went
+    /// by a sign, or if the times leave no whole seconds.
+    fn could_not_let_go(&self, index: usize, other: usize, group: usize) -> bool {
+        let (holder, timing) = (&self.nodes[other], self.plan.timing());
+        let dead = nanos(timing.deadtime());
+        let lately = |at: Option<u64>| at.is_some_and(|at| self.now - at < dead + SECOND);
+        let without_daemon = !holder.runs() || lately(holder.away_at);
+        let lifetime = self.plan.lifetime_s().map(|seconds| u64::from(seconds) * SECOND);
+        let by_sign = self.oracle.last_heard(index, other).is_some_and(|at| self.now - at < dead / 100 * 98);
+        let kernel_late = by_sign || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
+        holder.frozen.is_some()
+            || holder.clock.stood > 0 && without_daemon
+            || without_daemon && kernel_late
+            || holder.core.is_some() && !holder.hands_up
+            || holder.maintained.is_some() && without_daemon
+            || self.is_stuck(other, group)
+    }
+
+    /// V2, at any moment.
+    pub(crate) fn judge_rules(&mut self) {
+        if self.plan.third().is_none() || self.is_misled() {
+            return;
+        }
+        let follows = |rule| {
+            self.nodes.iter().find(|node| !node.old && node.core.as_ref().is_some_and(|core| core.rule() == rule))
+        };
+        if let (Some(one), Some(other)) = (follows(Rule::Pair), follows(Rule::Majority)) {
+            let what = format!("{} follows the rule of a pair, and {} the majority", one.name, other.name);
+            self.oracle.break_rule(Invariant::V2, self.now, what);
+        }
+    }
+
+    /// V2, when nothing has been wrong for long.
+    pub(crate) fn demand_majority(&mut self) -> Result<(), Violation> {
+        let behind = (0..self.nodes.len()).find(|index| self.rule_of(*index) != Rule::Majority);
+        if let Some(index) = behind.filter(|_| self.plan.third().is_some()) {
+            let what =
+                format!("the third voice works, and {} follows {:?}", self.nodes[index].name, self.rule_of(index));
+            self.oracle.break_rule(Invariant::V2, self.now, what);
+        }
+        self.look()
+    }
+
+    /// V3: a node lets a group go, and says why.
+    pub(super) fn judge_lease(&mut self, index: usize, why: &str) {
+        let since = self.now.saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS);
+        if !why.starts_with(OUTVOTED) || !self.is_undisturbed(index, since) {
+            return;
+        }
+        let mut others = (0..self.nodes.len()).filter(|other| *other != index);
+        let whole = |world: &mut World, other: usize| {
+            let both_ways = !world.impaired_since(index, other, since) && !world.impaired_since(other, index, since);
+            // One that has counted this node out, or whose life it does not go by yet, gives no answer.
+            both_ways && world.nodes.len() == 2 && world.is_undisturbed(other, since)
+        };
+        let by_node = others.any(|other| whole(self, other));
+        let by_witness = self.rule_of(index) == Rule::Majority
+            && self.has_witness_since(index, since.saturating_sub(self.now - since));
+        if by_node || by_witness {
+            let what = format!("{} lets go without an answer, and a voice was there", self.nodes[index].name);
+            self.oracle.break_rule(Invariant::V3, self.now, what);
+        }
+    }
+
+    /// It ran all that time, under its own name, in good weather.
+    fn is_undisturbed(&self, index: usize, since: u64) -> bool {
+        let node = &self.nodes[index];
+        let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
+        let calm = self.weather == Weather::default() && self.weather_at < since;
+        awake && calm && !self.is_misled() && !self.oracle.doubtful(index)
+    }
+
+    /// Has nothing been wrong with the witness since then, nor with the way of that node to it?
+    fn has_witness_since(&self, index: usize, since: u64) -> bool {
+        let rewired = self.wires.iter().any(|wire| wire.broken_at.is_some_and(|at| at >= since));
+        let node = &self.nodes[index];
+        self.plan.third() != Some(&ThirdVoice::Node)
+            && self.witness.is_well_since(since)
+            && self.is_reached(index, 0)
+            && node.wrong_key == 0
+            && !rewired
+    }
+
+    /// Would the silence of a node that has been dead for long be a ground by now?
+    pub(super) fn would_be_seconded(&self, index: usize, dead: usize) -> bool {
+        let since = self.now.saturating_sub(3 * nanos(self.plan.timing().deadtime()) + 10 * SECOND);
+        let long_dead = self.nodes[dead].away_at.is_some_and(|at| at < since);
+        match self.rule_of(index) {
+            Rule::Pair => self.nodes.len() == 2,
+            Rule::Majority if long_dead && self.is_undisturbed(index, since) => {
+                let mut third = (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
+                // A folder that was emptied is another one.
+                let witness = self.witness.troubled_at.is_none() && self.has_witness_since(index, since);
+                // A node that has just been started waits for all others, and one that has left another alone spares it.
+                let initdead = nanos(self.plan.timing().initdead());
+                let votes = |node: usize| {
+                    let free = self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
+                    free && self.nodes[node].booted_at + initdead < since && self.rule_of(node) == Rule::Majority
+                };
+                witness || votes(index) && third.any(|third| self.is_undisturbed(third, since) && votes(third))
+            }
+            _ => false,
+        }
+    }
+}

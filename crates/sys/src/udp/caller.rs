@@ -1,0 +1,51 @@
+//! A socket from which one machine is asked, over whatever interface leads there, and on which its answers come back.
+//! Not here: links that are bound to an interface (udp.rs).
+
+use super::open;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::os::fd::{AsFd, BorrowedFd};
+
+/// It is not connected: a machine with several addresses may answer from another one, and this one's own may change.
+#[derive(Debug)]
+pub struct Caller {
+    socket: UdpSocket,
+    to: SocketAddr,
+}
+
+impl Caller {
+    pub fn to(to: SocketAddr) -> io::Result<Caller> {
+        let any = if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.set_nonblocking(true)?;
+        Ok(Caller { socket, to })
+    }
+
+    /// For a machine whose address is not known. `services` as for [`UdpLink::bcast`](super::UdpLink::bcast).
+    pub fn to_all(device: &str, port: u16, services: &[IpAddr]) -> io::Result<Caller> {
+        let to = SocketAddr::from((open::broadcast_address(device, services)?, port));
+        let socket = open::sender(device, to)?;
+        socket.set_broadcast(true)?;
+        Ok(Caller { socket: socket.into(), to })
+    }
+
+    pub fn peer(&self) -> SocketAddr {
+        self.to
+    }
+
+    pub fn send(&self, bytes: &[u8]) -> io::Result<()> {
+        self.socket.send_to(bytes, self.to).map(drop)
+    }
+
+    /// The next datagram, if there is one.
+    pub fn receive<'b>(&self, buffer: &'b mut [u8]) -> Option<&'b [u8]> {
+        let length = self.socket.recv(buffer).ok()?;
+        buffer.get(..length)
+    }
+}
+
+impl AsFd for Caller {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}

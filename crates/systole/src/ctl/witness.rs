@@ -1,0 +1,153 @@
+//! `systole witness`: tries the third voice of ha.cf, prepares it, or is one.
+//! Not here: what `status` and `check` say on a witness machine (witness/here.rs), making keys (witness/setup.rs).
+
+pub mod here;
+mod setup;
+
+use super::{check, output};
+use crate::exit;
+use crate::files::{self, Files, Looked};
+use crate::hands::folder::Folder;
+use crate::machine::draw_life;
+use crate::media::witness::Place;
+use crate::paths::Paths;
+use crate::time::span;
+use crate::witness::duties;
+use clap::{Args, Subcommand};
+use rustix::event::{PollFd, PollFlags};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use systole_config::{Configuration, Severity, Witness};
+use systole_sys::wait;
+use systole_wire::{Keys, Session, Stamp};
+
+/// A machine is asked this often, and gets this long each time.
+const TRIES: u32 = 10;
+const TRY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub struct WitnessArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Ask the witness of ha.cf as the daemon would: does it answer in time, and does a folder give a name away only once?
+    Test,
+    /// Make what this node needs to reach it: the folder, a key for SSH that can do nothing else, the keys of an object store
+    Setup,
+    /// Be the witness of the pair of these files, and of those in witness.d, whatever this machine is called
+    Serve,
+}
+
+impl WitnessArgs {
+    pub fn serves(&self) -> bool {
+        matches!(self.command, Command::Serve)
+    }
+}
+
+pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
+    let prepare = match arguments.command {
+        Command::Serve => return crate::witness::run(paths),
+        Command::Setup => setup::run,
+        Command::Test => |_: &Witness, _: &Configuration| Ok(()),
+    };
+    let tried = of_files(paths).and_then(|(witness, Files { configuration, keys, .. })| {
+        prepare(&witness, &configuration)?;
+        test(&witness, &configuration, keys)
+    });
+    let next = match arguments.command {
+        Command::Setup => "Do the same on the other node. Then, on one after the other: systole reload\n",
+        _ => "",
+    };
+    tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&format!("{said}\n{next}"), 0))
+}
+
+fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {
+    if duties::are_of_this_machine(paths) {
+        return Err(
+            "this machine is the witness: it needs only `systemctl enable --now systoled`; run this on a node".into()
+        );
+    }
+    let Looked { found, files } = files::look(paths);
+    found
+        .iter()
+        .filter(|found| found.severity == Severity::Error)
+        .for_each(|error| eprintln!("{}", check::render(error)));
+    let files =
+        files.and_then(|files| if files.instead.is_some() { Err("mend the files first".into()) } else { Ok(files) })?;
+    match files.configuration.witness.clone() {
+        Some(witness) => Ok((witness, files)),
+        None if files.configuration.core.third.is_some() => {
+            Err("the third node is the third voice: systole status".into())
+        }
+        None => Err("ha.cf names no witness: add `#@ witness NAME`, or `#@ witness ssh:USER@HOST/FOLDER`".into()),
+    }
+}
+
+fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String, String> {
+    let (name, took, more) = match (witness, Place::of(configuration)) {
+        (Witness::Folder(folder), _) => (folder.to_string(), look_at(folder, configuration), of_folder(folder)),
+        (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys), ", with the key of this node"),
+        (Witness::Machine { name, .. }, None) => return Err(format!("{name} has no port")),
+    };
+    let took = took.map_err(|why| format!("the witness {name} does not count: {why}"))?;
+    let ms = |time: Duration| span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+    let within = configuration.core.timing.witness_within();
+    if took > within {
+        return Err(format!(
+            "the witness {name} takes {}, and a lease leaves {}: raise deadtime",
+            ms(took),
+            ms(within)
+        ));
+    }
+    Ok(format!("The witness {name} answers in {} (a lease leaves {}){more}.", ms(took), ms(within)))
+}
+
+fn of_folder(folder: &systole_config::Folder) -> &'static str {
+    // Of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlays.
+    const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
+    match folder {
+        systole_config::Folder::Dir { path }
+            if rustix::fs::statfs(path).is_ok_and(|fs| LOCAL.contains(&(fs.f_type as u32))) =>
+        {
+            ", but lies on a disk of this machine. It counts only if the other node finds the same folder: is it mounted?\nIt \
+             gives a name away once"
+        }
+        _ => ", and gives a name away once",
+    }
+}
+
+/// The time of a second look: the daemon keeps its connection, too.
+fn look_at(folder: &systole_config::Folder, configuration: &Configuration) -> Result<Duration, String> {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    runtime.block_on(async {
+        let mut folder = Folder::new(folder, &configuration.directory, &configuration.core.me, "test");
+        folder.ask(None).await?;
+        let begun = Instant::now();
+        folder.ask(None).await.map(|_| begun.elapsed())
+    })
+}
+
+fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Duration, String> {
+    let (caller, me) = (place.open()?, &configuration.core.me);
+    let mut session = Session::new(keys, me, std::slice::from_ref(&place.name), draw_life());
+    let beat = systole_core::Witness::trial(me, configuration.core.timing.deadtime());
+    let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
+    for _ in 0..TRIES {
+        let (written, begun) =
+            (session.write(&beat, &stamp, None, false).map_err(|error| error.to_string())?, Instant::now());
+        caller.send(&written.datagram).map_err(|error| format!("{}: {error}", caller.peer()))?;
+        wait::poll(&mut [PollFd::new(&caller, PollFlags::IN)], Some(TRY)).map_err(|error| error.to_string())?;
+        if !place.answers(&caller, &mut session).is_empty() {
+            return Ok(begun.elapsed());
+        }
+    }
+    Err(format!(
+        "nothing answers at {}. There: install the package, copy ha.cf and authkeys of this node, open that UDP port, then: \
+         systemctl enable --now systoled",
+        caller.peer()
+    ))
+}

@@ -1,0 +1,93 @@
+//! What `status` and `check` say on a witness machine.
+//! Not here: what it does (witness.rs of the crate).
+
+use crate::ctl::output;
+use crate::exit;
+use crate::paths::Paths;
+use crate::protocol::Witnessing;
+use crate::text::clean;
+use crate::time::span;
+use crate::verdict::{self, voices};
+use crate::witness::duties::Duties;
+use serde_json::json;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use systole_config::{Diagnostic, Duty};
+use systole_core::status::Witnessed;
+
+/// Nobody beats so seldom.
+const SILENT_MS: u64 = 10_000;
+
+/// Exit status 1 for wrong files, and for a node that is not heard or is counted out.
+pub fn status(pairs: &[Witnessing], json: bool) -> ExitCode {
+    let heard = |node: &Witnessed| !node.out && node.last_beat_ms.is_some_and(|ms| ms < SILENT_MS);
+    let fine = !pairs.is_empty() && pairs.iter().all(|pair| pair.trouble.is_none() && pair.nodes.iter().all(heard));
+    let code = if fine { 0 } else { exit::DEGRADED };
+    if json {
+        return output::tell(
+            &format!("{:#}\n", json!({ "verdict": verdict::word(code), "exit": code, "witnessing": pairs })),
+            code,
+        );
+    }
+    let mut text = format!("This machine is a witness: {}\n", if fine { "it hears every node" } else { "degraded" });
+    for Witnessing { directory, nodes, trouble, .. } in pairs {
+        let _ = writeln!(text, "\n{}", directory.display());
+        text.extend(trouble.iter().map(|why| format!("  ! {}; more with: systole check\n", clean(why, 1000))));
+        text.extend(nodes.iter().map(node));
+    }
+    output::tell(&text, code)
+}
+
+fn node(Witnessed { node, last_beat_ms, rule, out }: &Witnessed) -> String {
+    let heard = match last_beat_ms.zip(*rule) {
+        Some((ms, rule)) => format!("last beat {} ago; there, {}", span(ms), voices::rule(rule)),
+        None => "never heard: does it have the same files, and is the UDP port open here?".to_owned(),
+    };
+    format!("  {node}  {}{heard}\n", if *out { "counted out; " } else { "" })
+}
+
+/// Exit status 0, or 2 for errors.
+pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
+    let (mut text, mut errors, mut duties) = (String::new(), 0, Vec::<Duty>::new());
+    for (directory, read) in Duties::below(paths.config()).changes() {
+        match read {
+            Some(Ok(duty)) if duties.iter().any(|other| other.is_twin_of(&duty)) => {
+                errors += 1;
+                let message = format!(
+                    "{}: another pair has the same key and the same names: systole keygen",
+                    directory.display()
+                );
+                let _ = writeln!(
+                    text,
+                    "{}",
+                    if json { json!({ "severity": "error", "message": message }).to_string() } else { message }
+                );
+            }
+            Some(Ok(duty)) => duties.push(duty),
+            Some(Err(found)) => {
+                errors += found.len();
+                text.extend(
+                    found.iter().map(|error| if json { format!("{}\n", json!(error)) } else { render(error) + "\n\n" }),
+                );
+            }
+            None => {}
+        }
+    }
+    if json {
+        let pairs: Vec<_> =
+            duties.iter().map(|duty| json!({ "name": duty.name, "nodes": duty.nodes, "port": duty.port })).collect();
+        let _ = writeln!(
+            text,
+            "{}",
+            json!({ "summary": { "errors": errors, "warnings": 0, "notes": 0, "witnessing": pairs } })
+        );
+    } else {
+        for Duty { name, nodes: [one, other], port, .. } in &duties {
+            let _ = writeln!(
+                text,
+                "This machine is {name}, the witness of {one} and {other}. It answers on UDP port {port}, and runs no service."
+            );
+        }
+    }
+    output::tell(&text, if errors > 0 { 2 } else { 0 })
+}

@@ -1,0 +1,152 @@
+//! Each way to a folder against the real thing. SSH needs a second machine, so it is tried in the lab (tests/daemons/witness).
+#![allow(clippy::unwrap_used)]
+
+use super::bucket::{KEYS, credentials, region_of};
+use super::*;
+use crate::hands::task::poll_until;
+use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, skipped};
+use systole_config::Folder as Place;
+
+fn both(place: &Place, directory: &Path) -> [Folder; 2] {
+    ["alpha", "beta"].map(|name| Folder::new(place, directory, &NodeName::new(name).unwrap(), "test"))
+}
+
+fn mounted(path: &Path) -> [Folder; 2] {
+    both(&Place::Dir { path: path.display().to_string() }, path)
+}
+
+async fn create(folder: &mut Folder, number: u64, out: bool) -> (u64, Made) {
+    let (newest, made) = folder.ask(Some(Creation { number, out })).await.unwrap();
+    (newest.number, made)
+}
+
+async fn each_number_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
+    let empty = alpha.ask(None).await.unwrap();
+    assert_eq!((empty.0.number, empty), (0, beta.ask(None).await.unwrap()));
+    assert_eq!(create(alpha, 1, false).await, (1, Made::AsAsked));
+    assert_eq!(create(beta, 1, true).await, (1, Made::Otherwise));
+    assert_eq!(create(beta, 2, true).await, (2, Made::AsAsked));
+    assert_eq!(create(alpha, 2, false).await, (2, Made::Against));
+    assert_eq!(create(beta, 2, true).await, (2, Made::Otherwise), "another word was drawn");
+    for number in 3..20 {
+        let (one, other) = tokio::join!(create(alpha, number, false), create(beta, number, false));
+        assert_eq!([one, other].iter().filter(|answer| **answer == (number, Made::AsAsked)).count(), 1);
+    }
+    assert_eq!(create(alpha, 1, true).await, (19, Made::Otherwise), "a number that was removed wins nothing");
+    assert_eq!(beta.ask(None).await.unwrap().0, Newest { number: 19, ..empty.0 });
+}
+
+#[tokio::test]
+async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
+    let place = tempfile::tempdir().unwrap();
+    let mut nodes = mounted(place.path());
+    each_number_is_given_away_once(&mut nodes).await;
+    assert_eq!(std::fs::read_dir(&place).unwrap().count(), KEPT + 1);
+    std::fs::create_dir(place.path().join(digits(20))).unwrap();
+    let (newest, made) = nodes[0].ask(None).await.unwrap();
+    assert_eq!((newest.number, made), (20, Made::Against), "one that is still empty may be the other node's");
+    std::fs::remove_dir_all(&place).unwrap();
+    assert!(nodes[0].ask(None).await.unwrap_err().contains("cd"), "it is not made where its mount is missing");
+    std::fs::create_dir(&place).unwrap();
+    assert_ne!(nodes[0].ask(None).await.unwrap().0.mark, newest.mark, "an emptied folder is another one");
+}
+
+#[test]
+fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
+    in_private_network(|| async {
+        let place = tempfile::tempdir().unwrap();
+        let [mut alpha, _] = mounted(place.path());
+        rustix::mount::mount("full", place.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4k").unwrap();
+        std::fs::write(place.path().join("film"), [0; 4096]).unwrap();
+        assert!(alpha.ask(None).await.is_err());
+        std::fs::remove_file(place.path().join("film")).unwrap();
+        let before = alpha.ask(None).await.unwrap();
+        let Some(disk) = hanging_disk(place.path()) else { return };
+        let shells = || {
+            let line = |entry: std::fs::DirEntry| std::fs::read_to_string(entry.path().join("cmdline")).ok();
+            let lines = std::fs::read_dir("/proc").unwrap().flatten().filter_map(line);
+            lines.filter(|line| line.contains(place.path().to_str().unwrap())).count()
+        };
+        for _ in 0..3 {
+            assert!(tokio::time::timeout(Duration::from_millis(1200), alpha.ask(None)).await.is_err());
+            assert!(shells() <= 2, "a shell and its child");
+        }
+        drop(disk);
+        rustix::mount::unmount(place.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
+        assert_eq!(alpha.ask(None).await, Ok(before));
+        rustix::mount::unmount(place.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
+    });
+}
+
+#[test]
+fn an_object_store_gives_each_number_away_once() {
+    let moto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moto/bin/moto_server");
+    if !moto.exists() {
+        return skipped("an object store: packaging/moto.sh has not installed moto");
+    }
+    in_private_network_for(Duration::from_secs(300), || async move {
+        let directory = tempfile::tempdir().unwrap();
+        let place = Place::S3 {
+            server: "http://127.0.0.1:5000".into(),
+            bucket: "shop".into(),
+            prefix: "ha/".into(),
+            region: None,
+        };
+        let mut nodes = both(&place, directory.path());
+        let mut why = async || nodes[0].ask(None).await.unwrap_err();
+        assert!(why().await.ends_with("systole witness setup"));
+        std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
+        assert!(why().await.contains("Failed to connect"));
+        let mut server = tokio::process::Command::new(moto);
+        let _server = server
+            .stderr(std::process::Stdio::null())
+            .stdout(std::process::Stdio::null())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+        let listens = || std::net::TcpStream::connect("127.0.0.1:5000").is_ok();
+        assert!(poll_until(Duration::from_secs(120), Duration::from_millis(50), listens).await);
+        // The first request loads most of the server.
+        let put = |bucket: &str| {
+            std::process::Command::new("curl")
+                .args(["-qsf", "-XPUT", &format!("http://127.0.0.1:5000/{bucket}")])
+                .output()
+        };
+        assert!(put("other").unwrap().status.success());
+        assert!(why().await.starts_with("it answers 404 (NoSuchBucket"));
+        assert!(put("shop").unwrap().status.success());
+        each_number_is_given_away_once(&mut nodes).await;
+    });
+}
+
+#[tokio::test]
+async fn a_store_that_says_yes_twice_is_refused() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    let _server = crate::hands::task::Task::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let _ = stream.read(&mut [0; 4096]).await;
+            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n").await;
+        }
+    });
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join(KEYS), "key:secret").unwrap();
+    let [mut alpha, _] =
+        both(&Place::S3 { server, bucket: "shop".into(), prefix: String::new(), region: None }, directory.path());
+    assert_eq!(alpha.ask(None).await, Err(TWICE.to_owned()));
+}
+
+#[test]
+fn keys_and_regions_are_read_as_people_have_them() {
+    let amazon = "[default]\r\naws_access_key_id = AK\r\naws_secret_access_key = s/+=\r\n";
+    let wide: Vec<u8> = "\u{feff}AK\r\ns/+=".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for text in [b"AK:s/+=", amazon.as_bytes(), b"export AWS_ACCESS_KEY_ID='AK'\nAWS_SECRET_ACCESS_KEY=s/+=", &wide[..]]
+    {
+        assert_eq!(credentials(text).as_deref(), Some("AK:s/+="), "{text:?}");
+    }
+    assert_eq!([credentials(b"AK"), credentials(b"AK s t")], [None, None]);
+    let servers =
+        ["https://s3.eu-west-3.amazonaws.com", "https://fsn1.your-objectstorage.com", "https://s3.amazonaws.com"];
+    assert_eq!(servers.map(region_of), ["eu-west-3", "fsn1", "us-east-1"]);
+}

@@ -1,0 +1,111 @@
+//! The way from a node to its witness machine. It is no medium: other nodes are not heard on it, and it belongs to no interface.
+//! Not here: what the answers mean (core), the other end (witness/).
+
+use super::background::{Background, Bell};
+use super::resolve::look_up;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, BorrowedFd};
+use systole_config::{Configuration, Medium, Witness};
+use systole_core::{Message, NodeName};
+use systole_sys::udp::Caller;
+use systole_wire::Session;
+
+/// A witness that has been silent for this long may have another address by now.
+const LOOK_AGAIN_NS: u64 = 5_000_000_000;
+/// Datagrams that are read in one go. A flood must not hold the beats up.
+const BURST: usize = 64;
+/// An answer names one beat, and nothing else.
+const ANSWER_MAX: usize = 1024;
+
+/// Where a witness machine is looked for.
+#[derive(Debug, Clone)]
+pub struct Place {
+    pub name: NodeName,
+    host: String,
+    port: u16,
+    /// Where its name is not known, it is called on the first broadcast link.
+    device: Option<String>,
+    services: Vec<IpAddr>,
+}
+
+impl Place {
+    pub fn of(configuration: &Configuration) -> Option<Place> {
+        let Some(Witness::Machine { name, host, port: Some(port) }) = configuration.witness.clone() else {
+            return None;
+        };
+        let broadcast = configuration.media.iter().find(|medium| matches!(medium, Medium::Bcast { .. }));
+        let device = broadcast.and_then(Medium::device).filter(|_| host == name.as_str()).map(str::to_owned);
+        Some(Place { name, host, port, device, services: configuration.service_addresses() })
+    }
+
+    /// Waits for the name service.
+    ///
+    /// # Errors
+    /// A sentence.
+    pub fn open(&self) -> Result<Caller, String> {
+        let found = look_up(&self.host, false).or_else(|why| look_up(&self.host, true).map_err(|_| why));
+        let opened = match (found, &self.device) {
+            (Ok(ip), _) => Caller::to((ip, self.port).into()),
+            (Err(_), Some(device)) => Caller::to_all(device, self.port, &self.services),
+            (Err(why), None) => return Err(why),
+        };
+        opened.map_err(|error| error.to_string())
+    }
+
+    /// The answers that have come.
+    pub fn answers(&self, caller: &Caller, session: &mut Session) -> Vec<Message> {
+        let mut buffer = [0; ANSWER_MAX];
+        let read = std::iter::from_fn(|| Some(session.read_datagram(caller.receive(&mut buffer)?)));
+        let messages = read.take(BURST).flatten().flatten().map(|heard| heard.message);
+        messages.filter(|message| message.from == self.name).collect()
+    }
+}
+
+/// The way, kept open.
+pub struct Way {
+    place: Place,
+    caller: Option<Caller>,
+    opening: Option<Background<Caller>>,
+    look_at_ns: u64,
+}
+
+impl Way {
+    pub fn to(place: Place) -> Way {
+        Way { place, caller: None, opening: None, look_at_ns: 0 }
+    }
+
+    pub fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.caller.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Opens it beside the loop, at first and whenever the witness is silent.
+    pub fn look_after(&mut self, bell: &Bell, now_ns: u64) {
+        if let Some(opened) = self.opening.as_ref().and_then(Background::take) {
+            (self.opening, self.look_at_ns) = (None, now_ns + LOOK_AGAIN_NS);
+            // An answer may be on its way to the socket that is in use.
+            let moved = |new: &Caller| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
+            self.caller = opened.ok().filter(moved).or(self.caller.take());
+        }
+        if self.opening.is_none() && now_ns >= self.look_at_ns {
+            let place = self.place.clone();
+            (self.opening, self.look_at_ns) =
+                (Background::begin(Some(bell), move || place.open()).ok(), now_ns + LOOK_AGAIN_NS);
+        }
+    }
+
+    /// What cannot be sent shows as a witness that does not answer.
+    pub fn send(&mut self, datagram: &[u8]) {
+        let gone = |error: std::io::Error| error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error());
+        if self.caller.as_ref().is_some_and(|caller| caller.send(datagram).is_err_and(gone)) {
+            (self.caller, self.look_at_ns) = (None, 0);
+        }
+    }
+
+    pub fn receive(&mut self, session: &mut Session, now_ns: u64) -> Vec<Message> {
+        let answers = self.caller.as_ref().map(|caller| self.place.answers(caller, session)).unwrap_or_default();
+        if !answers.is_empty() {
+            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
+        }
+        answers
+    }
+}

@@ -1,0 +1,36 @@
+//! The file `rule`: what this node has agreed with the others about the third voice.
+//! Not here: when it is written (core), and by whom (hands).
+
+use super::forms::{sealed, unsealed};
+use systole_core::vote::{Agreed, Seat};
+
+pub const RULE: &str = "rule";
+
+/// One line: the number of the rule, the mark of the folder or `-`, the seat of a node that was left alone or `-`, and the
+/// checksum.
+pub fn text(Agreed { number, folder, spares }: Agreed) -> String {
+    let word = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    sealed(&format!("{number} {} {}", word(folder), word(spares.map(|seat| seat.0.into()))))
+}
+
+pub fn parse(bytes: &[u8]) -> Option<Agreed> {
+    let line = unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
+    let [number, mark, seat] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let folder = if mark == "-" { None } else { Some(mark.parse().ok()?) };
+    let spares = if seat == "-" { None } else { Some(Seat(seat.parse().ok()?)) };
+    Some(Agreed { number: number.parse().ok().filter(|number| *number < 1 << 60)?, folder, spares })
+}
+
+#[cfg(test)]
+#[test]
+fn it_is_read_as_it_was_written_and_each_damage_is_noticed() {
+    for agreed in [Agreed::default(), Agreed { number: 4002, folder: Some(u32::MAX), spares: Some(Seat(2)) }] {
+        let text = text(agreed).into_bytes();
+        assert_eq!(parse(&text), Some(agreed));
+        for at in 0..text.len() {
+            let mut bytes = text.clone();
+            bytes[at] ^= 1;
+            assert_eq!((parse(&bytes), parse(&text[..at])), (None, None), "{at}");
+        }
+    }
+}

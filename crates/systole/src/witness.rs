@@ -1,0 +1,131 @@
+//! A witness machine: one thread that answers the beats of one pair, or of a thousand. It keeps nothing on disk.
+//! Here is its loop. Not here: how it votes (core), whose frame that is (pairs.rs), its files (duties.rs).
+
+pub mod duties;
+mod pairs;
+
+use crate::paths::Paths;
+use crate::protocol::{REQUEST_MAX, Told, lines, refused, socket};
+use duties::Duties;
+use pairs::Pairs;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::time::Duration;
+use systole_sys::notify::{Notice, Notifier};
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::{UdpSocket, UnixListener, UnixStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::{LocalSet, spawn_blocking, spawn_local};
+use tokio::time::{sleep, timeout};
+
+/// Between two looks whether the files have changed.
+const LOOK: Duration = Duration::from_secs(2);
+/// All nodes may beat in the same moment, as after a power cut.
+const QUEUE_BYTES: usize = 4 << 20;
+const NO_NODE: &str = "this machine is a witness, and no node";
+
+type Shared = Rc<RefCell<Pairs>>;
+
+/// Answers until it is told to end.
+pub fn run(paths: &Paths) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string());
+    match runtime.and_then(|runtime| LocalSet::new().block_on(&runtime, live(paths))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            eprintln!("systoled: {why}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn live(paths: &Paths) -> Result<(), String> {
+    let listen = |kind| signal(kind).map_err(|error| format!("cannot listen to signals: {error}"));
+    let (mut terminated, mut interrupted) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let _hung_up = listen(SignalKind::hangup())?;
+    let _lock = crate::machine::running::lock(&paths.run_dir)?;
+    let control = socket::bind(&paths.control(), socket::READERS).await.map_err(|error| error.to_string())?;
+    let (pairs, mut duties, mut ports) = (Shared::default(), Duties::below(paths.config()), BTreeSet::new());
+    pairs.borrow_mut().change(duties.changes());
+    open(&pairs, &mut ports)?;
+    spawn_local(tell(control, Rc::clone(&pairs)));
+    spawn_local(give_signs());
+    spawn_local(follow(duties, pairs, ports));
+    tokio::select! {
+        _ = terminated.recv() => {}
+        _ = interrupted.recv() => {}
+    }
+    let _ = std::fs::remove_file(paths.control());
+    Ok(())
+}
+
+/// Reads changed files beside the loop, as a disk may be slow.
+async fn follow(mut duties: Duties, pairs: Shared, mut ports: BTreeSet<u16>) {
+    loop {
+        sleep(LOOK).await;
+        let Ok((changes, read)) = spawn_blocking(move || (duties.changes(), duties)).await else { return };
+        duties = read;
+        if !changes.is_empty() {
+            pairs.borrow_mut().change(changes);
+            open(&pairs, &mut ports).unwrap_or_else(|why| eprintln!("systoled: {why}"));
+        }
+    }
+}
+
+/// Listens on each port that a pair names, on all addresses.
+fn open(pairs: &Shared, open: &mut BTreeSet<u16>) -> Result<(), String> {
+    for port in pairs.borrow().ports().difference(&open.clone()) {
+        let socket = bind(*port).map_err(|error| format!("cannot listen on UDP port {port}: {error}"))?;
+        spawn_local(answer(socket, Rc::clone(pairs)));
+        open.insert(*port);
+    }
+    Ok(())
+}
+
+fn bind(port: u16) -> std::io::Result<UdpSocket> {
+    let both = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port));
+    let socket = both.or_else(|_| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
+    socket.set_nonblocking(true)?;
+    // Without that right the usual queue holds the beats of some hundred nodes.
+    let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES);
+    UdpSocket::from_std(socket)
+}
+
+async fn answer(socket: UdpSocket, pairs: Shared) {
+    let mut buffer = vec![0; usize::from(u16::MAX)];
+    loop {
+        let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
+        let answer = pairs.borrow_mut().hear(&buffer[..length], from);
+        if let Some(answer) = answer {
+            // A node asks again for an answer that was lost.
+            let _ = socket.send_to(&answer, from).await;
+        }
+    }
+}
+
+/// Whatever is asked, the answer is what this machine hears.
+async fn tell(control: UnixListener, pairs: Shared) {
+    let answer = async |stream: UnixStream| {
+        let mut stream = BufReader::new(stream);
+        lines::next(&mut stream, &mut Vec::new(), REQUEST_MAX).await?;
+        let told = Told { witnessing: Some(pairs.borrow().status()), ..Told::alone(refused(NO_NODE.to_owned())) };
+        stream.write_all(&[serde_json::to_vec(&told)?, b"\n".into()].concat()).await
+    };
+    loop {
+        match control.accept().await {
+            Ok((stream, _)) => drop(timeout(LOOK, answer(stream)).await),
+            Err(_) => sleep(LOOK).await,
+        }
+    }
+}
+
+async fn give_signs() {
+    let Ok(Some(manager)) = Notifier::from_environment() else { return };
+    let _ = manager.say(&[Notice::Ready, Notice::Status("answering as a witness")]);
+    while let Some(span) = Notifier::watchdog() {
+        let _ = manager.say(&[Notice::Watchdog]);
+        sleep(span / 4).await;
+    }
+}

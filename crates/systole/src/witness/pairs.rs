@@ -1,0 +1,171 @@
+//! The pairs of a witness machine, and to which of them a frame belongs. Only its key says so, since many call their nodes alike.
+//! Not here: sockets (witness.rs), the vote (core).
+
+use super::duties::Change;
+use crate::files::keys::wire_keys;
+use crate::machine::draw_life;
+use crate::protocol::Witnessing;
+use crate::seldom::Window;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use systole_config::Duty;
+use systole_core::{Generation, Message, Moment, Witness};
+use systole_sys::wait::{monotonic_ns, wall_ms};
+use systole_wire::{Session, Stamp};
+
+/// After a search in vain, frames of unknown senders are passed over for this multiple of its time. So a flood of them takes a
+/// tenth of the processor, and the known nodes are answered as before.
+const REST: u32 = 9;
+/// How often the log tells of frames that belong to no pair.
+const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
+
+#[derive(Default)]
+pub struct Pairs {
+    pairs: BTreeMap<Rc<Path>, Pair>,
+    troubles: BTreeMap<Rc<Path>, String>,
+    /// Whose frames came from where.
+    senders: BTreeMap<SocketAddr, Rc<Path>>,
+    rests_until: Option<Instant>,
+    complaints: Window,
+}
+
+struct Pair {
+    duty: Duty,
+    session: Session,
+    witness: Witness,
+}
+
+impl Pairs {
+    /// A pair whose files have become wrong goes on by those before.
+    pub fn change(&mut self, changes: Vec<Change>) {
+        for (directory, read) in changes {
+            let directory: Rc<Path> = directory.into();
+            self.troubles.remove(&directory);
+            let Some(read) = read else {
+                self.pairs.remove(&directory);
+                continue;
+            };
+            let first = |found: Vec<systole_config::Diagnostic>| found.into_iter().next().map(|first| first.message);
+            let taken =
+                read.map_err(|found| first(found).unwrap_or_default()).and_then(|duty| self.take(&directory, duty));
+            if let Err(why) = taken {
+                eprintln!("systoled: {}: {why}; more with: systole check", directory.display());
+                self.troubles.insert(directory, why);
+            }
+        }
+    }
+
+    fn take(&mut self, directory: &Rc<Path>, duty: Duty) -> Result<(), String> {
+        let keys = wire_keys(&duty.authkeys)?;
+        if let Some((twin, _)) =
+            self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.is_twin_of(&duty))
+        {
+            return Err(format!(
+                "its frames cannot be told from those of {}: give it a key of its own",
+                twin.display()
+            ));
+        }
+        match self.pairs.get_mut(directory) {
+            // Its vote stays.
+            Some(pair) if (&pair.duty.name, &pair.duty.nodes) == (&duty.name, &duty.nodes) => {
+                pair.session.use_keys(keys);
+                pair.duty = duty;
+            }
+            _ => {
+                let [one, other] = &duty.nodes;
+                eprintln!(
+                    "systoled: answering {one} and {other} as their witness {}, on UDP port {}",
+                    duty.name, duty.port
+                );
+                let (life, now) = (Generation(wall_ms() / 1000), Moment(monotonic_ns()));
+                let witness = Witness::new(duty.name.clone(), duty.nodes.clone(), life, now);
+                let session = Session::new(keys, &duty.name, &duty.nodes, draw_life());
+                self.pairs.insert(Rc::clone(directory), Pair { duty, session, witness });
+            }
+        }
+        Ok(())
+    }
+
+    pub fn ports(&self) -> BTreeSet<u16> {
+        self.pairs.values().map(|pair| pair.duty.port).collect()
+    }
+
+    /// The answer to a datagram.
+    pub fn hear(&mut self, bytes: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+        if let Some(pair) = self.senders.get(&from).and_then(|directory| self.pairs.get_mut(directory))
+            && let Ok(message) = pair.read(bytes)
+        {
+            return pair.answer(&message?);
+        }
+        let begun = Instant::now();
+        if self.rests_until.is_some_and(|until| begun < until) {
+            return None;
+        }
+        // A node that is started again has another port each time.
+        if self.senders.len() > 16 * self.pairs.len() {
+            self.senders.clear();
+        }
+        let mut authentic = false;
+        for (directory, pair) in &mut self.pairs {
+            let Ok(message) = pair.read(bytes) else { continue };
+            authentic = true;
+            if let Some(message) = message {
+                self.senders.insert(from, Rc::clone(directory));
+                return pair.answer(&message);
+            }
+        }
+        self.rests_until = Some(Instant::now() + begun.elapsed() * REST);
+        if !authentic && self.complaints.admit(begun, COMPLAINTS) {
+            eprintln!(
+                "systoled: frames from {} belong to no pair here: copy its ha.cf and authkeys",
+                from.ip().to_canonical()
+            );
+        }
+        None
+    }
+
+    pub fn status(&self) -> Vec<Witnessing> {
+        let of = |directory: &Rc<Path>| {
+            let pair = self.pairs.get(directory);
+            Witnessing {
+                directory: directory.to_path_buf(),
+                name: pair.map(|pair| pair.duty.name.clone()),
+                nodes: pair.map(|pair| pair.witness.status(Moment(monotonic_ns()))).unwrap_or_default(),
+                trouble: self.troubles.get(directory).cloned(),
+            }
+        };
+        self.pairs.keys().chain(self.troubles.keys()).collect::<BTreeSet<_>>().into_iter().map(of).collect()
+    }
+}
+
+/// Another key, or another node.
+struct Foreign;
+
+impl Pair {
+    /// Nothing for a short beat whose word is not known here.
+    fn read(&mut self, bytes: &[u8]) -> Result<Option<Message>, Foreign> {
+        let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|heard| heard.message);
+        if message.as_ref().is_some_and(|message| !self.duty.nodes.contains(&message.from)) {
+            Err(Foreign)
+        } else {
+            Ok(message)
+        }
+    }
+
+    fn answer(&mut self, message: &Message) -> Option<Vec<u8>> {
+        let before = self.witness.out().cloned();
+        let answer = self.witness.hear(Moment(monotonic_ns()), message)?;
+        match (before, self.witness.out()) {
+            (before, Some(out)) if before.as_ref() != Some(out) => {
+                eprintln!("systoled: {out} is counted out, as {} asks", message.from)
+            }
+            (Some(before), None) => eprintln!("systoled: {before} counts again, as {} hears it", message.from),
+            _ => {}
+        }
+        let stamp = Stamp { sent_at_s: (wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
+        Some(self.session.write(&answer, &stamp, None, false).ok()?.datagram)
+    }
+}

@@ -1,0 +1,170 @@
+//! The third voice on three machines with one network card each: a witness machine here, folders and three nodes below.
+//! Not here: the same in virtual time (scenarios/witness-*), the ways to a folder by themselves (hands/folder).
+
+mod beside;
+mod figures;
+mod folders;
+mod nodes;
+
+use crate::pair::{Member, Pair, pair_with, write};
+use std::time::Instant;
+use systole_lab::Machine;
+
+const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
+const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a04856b1f0c9d8e7a6b5c4\n";
+const THIRD: &str = "192.168.1.3";
+
+/// A pair with those lines in ha.cf, and a third machine with the same files. No daemon runs yet.
+fn three(times: &str, lines: &str) -> (Pair, Member) {
+    let pair = pair_with(&format!("{times}bcast eth0\nauto_failback off\nnode alpha beta\n{lines}\n"));
+    pair.write("authkeys", KEYS, 0o600);
+    let program = Some(env!("CARGO_BIN_EXE_systole").into());
+    let mut node =
+        pair.lab.machine(Machine { name: "pi".into(), address: format!("{THIRD}/24"), program, serial: None }).unwrap();
+    node.watched_by(&pair.holders).unwrap();
+    node.routed_by(crate::pair::CLIENT).unwrap();
+    node.power_on().unwrap();
+    for name in ["ha.cf", "haresources", "authkeys"] {
+        write(&node, name, &std::fs::read_to_string(pair.alpha.node.disk("/etc/ha.d").join(name)).unwrap(), 0o600);
+    }
+    (pair, Member::new(node))
+}
+
+/// Alpha serves, and the witness machine counts.
+fn witnessed(times: &str, line: &str) -> (Pair, Member) {
+    let (mut pair, mut pi) = three(times, line);
+    pi.start();
+    pair.up();
+    follow(&pair, "majority");
+    (pair, pi)
+}
+
+fn voices(member: &Member) -> serde_json::Value {
+    crate::asked::status(&member.node)["voices"].take()
+}
+
+/// Waits until all nodes of the pair that are on follow that rule.
+fn follow(pair: &Pair, rule: &str) {
+    pair.wait(&format!("the rule {rule}"), |pair| {
+        Ok(pair.both().into_iter().filter(|member| member.node.is_on()).all(|member| voices(member)["rule"] == rule))
+    });
+}
+
+/// The switch passes nothing between the two nodes, and everything else.
+fn split(pair: &Pair, on: bool) {
+    for member in pair.both() {
+        let words =
+            ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", if on { "on" } else { "off" }];
+        pair.lab.on_switch(&words).unwrap().ok("bridge").unwrap();
+    }
+}
+
+/// Whatever the witness is: a split moves nothing, and an owner that is cut from both voices gives way.
+fn no_split_makes_two_owners(pair: &Pair) {
+    let from = Instant::now();
+    split(pair, true);
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("hears it")));
+    pair.settled("alpha");
+    split(pair, false);
+    pair.both_active();
+    pair.undisturbed("alpha", from);
+    follow(pair, "majority");
+
+    let cut = pair.alpha.node.silence(true).unwrap();
+    pair.page("beta", cut);
+    pair.wait("alpha to stop its services", |pair| Ok(pair.alpha.apache().is_empty()));
+    assert!(pair.beta.why().contains("agrees"), "{}", pair.beta.why());
+    pair.alpha.node.silence(false).unwrap();
+    pair.both_active();
+    pair.settled("beta");
+    pair.never_two(from);
+}
+
+#[track_caller]
+fn says(member: &Member, words: &[&str], code: i32, text: &str) {
+    let done = member.systole(words);
+    let said = format!("{}{}", done.out, done.err).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(done.code() == Some(code) && said.contains(text), "{words:?}: {:?}: {said}", done.code());
+}
+
+#[test]
+fn with_a_machine_no_split_makes_two_owners() {
+    let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+    says(&pair.alpha, &["status"], 0, "Voices: two of three decide beta node counts nobody out");
+    says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no split makes two owners");
+    says(&pi, &["status"], 0, "This machine is a witness: it hears every node");
+    says(&pi, &["standby"], 1, "this machine is a witness, and no node");
+    no_split_makes_two_owners(&pair);
+    assert!(pi.said().contains("alpha is counted out, as beta asks"), "{}", pi.said());
+}
+
+#[test]
+fn a_witness_is_found_by_its_name_alone_and_a_wrong_key_is_told_on_both_sides() {
+    let (mut pair, mut pi) = three(TIMES, "#@ witness Pi");
+    says(&pair.alpha, &["witness", "test"], 1, "nothing answers at 192.168.1.255:694");
+    says(&pi, &["check"], 0, "This machine is pi, the witness of alpha and beta");
+    write(&pi.node, "authkeys", "auth 1\n1 sha1 the-key-of-another-pair\n", 0o600);
+    pi.start();
+    pair.up();
+    follow(&pair, "pair");
+    says(&pair.alpha, &["status"], 1, "the witness pi does not count: it does not answer");
+    pair.wait("the witness to say why", |_| Ok(pi.said().contains("belong to no pair here")));
+    write(&pi.node, "authkeys", KEYS, 0o600);
+    follow(&pair, "majority");
+    says(&pair.alpha, &["witness", "test"], 0, "The witness pi answers in");
+}
+
+#[test]
+fn a_witness_that_is_restarted_or_gone_stops_nobody_and_the_pair_goes_on_as_a_pair() {
+    let (mut pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+    let from = Instant::now();
+    pi.stop();
+    pi.start();
+    pair.settled("alpha");
+    follow(&pair, "majority");
+    pi.power_cut();
+    follow(&pair, "pair");
+    pair.undisturbed("alpha", from);
+    let cut = pair.alpha.power_cut();
+    pair.page("beta", cut);
+}
+
+#[test]
+fn without_both_other_voices_a_person_decides_also_after_a_restart() {
+    let (mut pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
+    pair.beta.stop();
+    pi.power_cut();
+    let cut = pair.alpha.power_cut();
+    pair.beta.start();
+    pair.wait("beta to say what is missing", |pair| Ok(pair.beta.why().contains("takeover --now")));
+    assert_eq!(pair.holders.now().unwrap(), [""; 0]);
+    says(&pair.beta, &["takeover", "--now"], 0, "");
+    pair.page("beta", cut);
+    says(&pair.beta, &["status"], 1, "this node serves without another voice");
+}
+
+#[test]
+fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
+    let (mut pair, mut pi) = three(TIMES, "");
+    pair.up();
+    says(&pair.alpha, &["check"], 0, "With a witness no split makes two owners");
+    let (from, line) = (Instant::now(), format!("#@ witness pi {THIRD}\n"));
+    pair.edit(|text| format!("{text}{line}"));
+    pi.sh(&format!("echo '{line}' >>/etc/ha.d/ha.cf"));
+    pi.start();
+    let reload = |pair: &mut Pair| {
+        for side in systole_lab::Side::BOTH {
+            says(pair.at(side), &["reload", "--no-wait"], 0, "");
+            pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
+            pair.at_mut(side).start();
+            pair.both_active();
+            pair.settled("alpha");
+        }
+    };
+    reload(&mut pair);
+    follow(&pair, "majority");
+    pair.edit(|text| text.replace(&line, ""));
+    reload(&mut pair);
+    pair.undisturbed("alpha", from);
+    assert_eq!(pair.holders.gained(from, Instant::now()).unwrap(), 0, "{}", pair.logs());
+}

@@ -1,0 +1,95 @@
+//! The same faults for Systole with a witness, Pacemaker with corosync-qdevice, and keepalived, each at its default times.
+//! The figures are printed, and none is asserted. `packaging/setup-test.sh failover` installs the others.
+
+use super::{THIRD, follow, split, three, witnessed};
+use crate::comparison::peer::{self, Product};
+use crate::comparison::setup::{Peer, Profile, Setup};
+use crate::pair::{Member, Pair};
+use std::time::{Duration, Instant};
+use systole_lab::Process;
+
+const FAULTS: [&str; 4] =
+    ["the nodes apart", "the owner cut from both", "the witness gone, then the owner", "power cut"];
+const LASTS: Duration = Duration::from_secs(18);
+
+/// The pair, the third machine, and what runs on them beside Systole.
+type Room = (Pair, Member, Vec<Box<dyn Product>>, Vec<Process>);
+
+fn other(peer: Peer) -> Room {
+    let (pair, pi) = three("", "");
+    let setup = Setup {
+        peer,
+        profile: Profile::Default,
+        fastest: false,
+        failback: false,
+        serial: false,
+        ping: false,
+        quiet_week: false,
+        more_addresses: 0,
+    };
+    let (mut products, mut more) = (vec![peer::product(&setup), peer::product(&setup)], Vec::new());
+    if peer == Peer::Pacemaker {
+        pi.sh("mkdir /run/corosync-qnetd");
+        more.push(pi.node.spawn("qnetd", &["corosync-qnetd", "-f", "-s", "off"]).unwrap());
+    }
+    for (member, product) in pair.both().into_iter().zip(&mut products) {
+        product.prepare(&member.node, &setup).unwrap();
+        if peer == Peer::Pacemaker {
+            let device = format!(
+                "device {{\\nmodel: net\\nvotes: 1\\nnet {{\\nhost: {THIRD}\\ntls: off\\nalgorithm: ffsplit\\n}}\\n}}"
+            );
+            member.sh(&format!(
+                "mkdir /run/corosync-qdevice; sed -i 's/two_node: 1/{device}/' /etc/corosync/corosync.conf"
+            ));
+            let line = "until corosync-cfgtool -s >/dev/null 2>&1; do sleep 0.1; done; exec corosync-qdevice -f";
+            more.push(member.node.spawn("qdevice", &["bash", "-c", line]).unwrap());
+        } else {
+            member.sh("apachectl start");
+        }
+        product.start(&member.node).unwrap();
+    }
+    pair.wait("both", |pair| {
+        Ok(pair.both().iter().zip(&mut products).all(|(member, it)| it.ready(&member.node).unwrap()))
+    });
+    if peer == Peer::Pacemaker {
+        pair.alpha.sh("crm_attribute --name no-quorum-policy --update stop");
+    }
+    pair.settled("alpha");
+    (pair, pi, products, more)
+}
+
+#[test]
+#[ignore = "minutes; prints figures"]
+fn the_same_faults() {
+    let measure = |peer: Peer, fault: usize| {
+        let (mut pair, mut pi, _products, _more): Room = match peer {
+            Peer::Systole => {
+                let (pair, pi) = witnessed("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
+                (pair, pi, Vec::new(), Vec::new())
+            }
+            _ => other(peer),
+        };
+        let from = Instant::now();
+        match fault {
+            0 => split(&pair, true),
+            1 => drop(pair.alpha.node.silence(true).unwrap()),
+            2 => {
+                pi.power_cut();
+                if peer == Peer::Systole {
+                    follow(&pair, "pair")
+                } else {
+                    pair.idle(LASTS).unwrap()
+                }
+                pair.alpha.power_cut();
+            }
+            _ => drop(pair.alpha.power_cut()),
+        }
+        pair.idle(if fault == 0 { LASTS } else { 2 * LASTS }).unwrap();
+        let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+        let (two, holders) = (pair.two_since(from).unwrap(), pair.holders.now().unwrap());
+        println!("{peer:?}, {}: no page {gap:.2?}, two owners {two:.2?}, then held by {holders:?}", FAULTS[fault]);
+    };
+    for peer in [Peer::Systole, Peer::Pacemaker, Peer::Keepalived] {
+        std::thread::scope(|scope| (0..FAULTS.len()).for_each(|fault| drop(scope.spawn(move || measure(peer, fault)))));
+    }
+}

@@ -1,0 +1,91 @@
+//! A folder as the witness, behind a real sshd and a real S3 server.
+
+use super::{THIRD, TIMES, follow, no_split_makes_two_owners, says, three, voices};
+use crate::pair::{Member, Pair, write};
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+use systole_lab::Process;
+
+/// An sshd with the user ha, who lets root of both nodes in as a person would be let in.
+pub(super) fn nas(pair: &Pair, pi: &Member) -> Process {
+    write(&pi.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
+    pi.sh("echo 'ha:*:4000:4000::/var/ha:/bin/sh' >>/etc/passwd; mkdir -p /run/sshd /var/ha/.ssh");
+    pi.sh("ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
+    for member in pair.both() {
+        let key = member
+            .sh("mkdir -m 700 ~root/.ssh; ssh-keygen -qt ed25519 -N '' -f ~root/.ssh/id_ed25519; cat ~root/.ssh/*.pub");
+        pi.sh(&format!("echo '{key}' >>/var/ha/.ssh/authorized_keys; chown -R 4000 /var/ha"));
+    }
+    let sshd = pi.node.spawn("sshd", &["/usr/sbin/sshd", "-De", "-f", "/etc/sshd_config"]).unwrap();
+    pair.wait("sshd", |_| Ok(pi.sh("ss -Hltn").contains(":22 ")));
+    sshd
+}
+
+#[test]
+fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() {
+    let (mut pair, pi) = three(TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
+    let _sshd = nas(&pair, &pi);
+    says(&pair.alpha, &["witness", "test"], 1, "witness.key is missing: systole witness setup");
+    says(&pair.alpha, &["witness", "setup"], 0, "and gives a name away once");
+    // Where nobody can log in, the line is printed.
+    pair.beta.sh("rm ~root/.ssh/id_*");
+    let printed = pair.beta.systole(&["witness", "setup"]);
+    assert!(printed.err.contains("add the line above"), "{}", printed.err);
+    let mut keys = std::fs::File::options().append(true).open(pi.node.disk("/var/ha/.ssh/authorized_keys")).unwrap();
+    writeln!(keys, "{}", printed.out.lines().find(|line| line.starts_with("command=")).unwrap()).unwrap();
+    says(&pair.beta, &["witness", "setup"], 0, "and gives a name away once");
+    let ssh = format!("ssh -i /etc/ha.d/witness.key -o UserKnownHostsFile=/etc/ha.d/witness.hosts ha@{THIRD}");
+    assert_eq!(pair.beta.sh(&format!("echo 'create ../x 1 y' | {ssh} id")), "ready\n.\n", "the key does nothing else");
+    pair.up();
+    follow(&pair, "majority");
+    no_split_makes_two_owners(&pair);
+
+    let from = Instant::now();
+    pi.node.silence(true).unwrap();
+    follow(&pair, "pair");
+    pair.wait("the reason", |pair| Ok(pair.alpha.shown()["troubles"].to_string().contains("shop does not count")));
+    pi.node.silence(false).unwrap();
+    follow(&pair, "majority");
+    pair.undisturbed("beta", from);
+    let cut = pair.beta.power_cut();
+    pair.page("alpha", cut);
+}
+
+#[test]
+fn with_an_object_store_no_split_makes_two_owners() {
+    let moto = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/moto/bin/moto_server");
+    if !std::path::Path::new(moto).exists() {
+        return writeln!(std::io::stderr(), "SKIPPED an object store: packaging/moto.sh has not installed moto")
+            .unwrap();
+    }
+    // A server in Python and a curl for each question are slow on a busy machine.
+    let (mut pair, pi) = three("keepalive 500ms\ndeadtime 8\n", &format!("#@ witness s3:http://{THIRD}:5000/shop/ha"));
+    // It has the files of this host, the network of the third machine, and ends with that machine.
+    let mut server = Command::new("nsenter");
+    server.args(["--net", "--pid", "--target", &pi.node.pid().unwrap().to_string(), moto, "-H", THIRD]);
+    let mut server = server.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let put = ["curl", "-sf", "-XPUT", &format!("http://{THIRD}:5000/shop")];
+    pair.wait("the bucket", |pair| Ok(pair.alpha.node.run(&put)?.code() == Some(0)));
+    pair.alpha.sh("AWS_ACCESS_KEY_ID=key AWS_SECRET_ACCESS_KEY=secret systole witness setup");
+    pair.beta.sh("printf 'key\\r\\nsecret\\r\\n' | systole witness setup");
+    assert_eq!(pair.beta.sh("stat -c %a /etc/ha.d/witness.s3"), "600\n");
+    pair.up();
+    follow(&pair, "majority");
+    no_split_makes_two_owners(&pair);
+    drop(pi);
+    server.wait().unwrap();
+}
+
+/// As where the mount is missing: each would say yes to its own node.
+#[test]
+fn two_folders_of_one_name_do_not_count() {
+    let (mut pair, _pi) = three(TIMES, "#@ witness dir:/var/nas");
+    for member in pair.both() {
+        says(member, &["witness", "setup"], 0, "lies on a disk of this machine");
+    }
+    pair.up();
+    follow(&pair, "pair");
+    says(&pair.alpha, &["status"], 1, "no third voice counts because of node beta: it finds another folder");
+    assert!(voices(&pair.beta)["lease_ms"].is_null());
+}
