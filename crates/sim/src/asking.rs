@@ -115,7 +115,9 @@ impl World {
     /// nothing was wrong for as long as asking takes (S1, on the wire).
     pub(crate) fn judge_wire(&mut self, index: usize, other: usize, group: usize) {
         let asked = self.nodes[index].settings.groups[group].probe == Probing::On;
-        if !asked || !self.plan.judges_silence() {
+        // Two of three pass a group between them without asking for what the silent one has kept.
+        let passed_on = self.nodes.len() > 2 && self.oracle.given.contains_key(&group);
+        if !asked || passed_on || !self.plan.judges_silence() {
             return;
         }
         let since = self.now.saturating_sub(RACE_NS);

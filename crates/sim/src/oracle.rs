@@ -180,8 +180,8 @@ pub struct Oracle {
     pub(crate) cloned_at: Vec<Option<u64>>,
     /// Groups that a person has moved.
     pub(crate) placed: BTreeMap<usize, placed::Placed>,
-    /// Groups whose holder was given them.
-    pub(crate) given: BTreeSet<usize>,
+    /// Groups whose holder was given them, and whether that move was planned.
+    pub(crate) given: BTreeMap<usize, bool>,
     pub(crate) words: Vec<words::Words>,
     pub(crate) watches: Vec<watch::Watch>,
     /// Questions of the judge, and answers to such questions.
@@ -208,7 +208,7 @@ impl Oracle {
             forged_at: vec![None; nodes],
             cloned_at: vec![None; nodes],
             placed: BTreeMap::new(),
-            given: BTreeSet::new(),
+            given: BTreeMap::new(),
             words: vec![words::Words::default(); nodes],
             watches: vec![watch::Watch::default(); nodes],
             statuses: 0,

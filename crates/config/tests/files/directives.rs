@@ -115,7 +115,7 @@ fn faults_and_their_places() {
         ("node one two\nnode three", &["warning more-than-two-nodes ha.cf:10:6"]),
         ("node three", &[]),
         ("#@ witness pi", &[]),
-        ("#@ witness alpha", &["error bad-witness ha.cf:1:4"]),
+        ("#@ witness dracofeu", &["error bad-witness ha.cf:1:4"]),
         ("#@ witness pi\nnode three", &["error bad-witness ha.cf:1:4"]),
         ("ucast eth0 172.16.0.2", &[]),
         ("bcast eth1\nudpport 694", &[]),

@@ -39,8 +39,8 @@ impl World {
         if self.nodes.len() > 2 {
             self.oracle.placed.remove(&group);
         }
-        if why.starts_with("released by") && (self.nodes.len() == 2 || why.ends_with("a planned move")) {
-            self.oracle.given.insert(group);
+        if why.starts_with("released by") {
+            self.oracle.given.insert(group, why.ends_with("a planned move"));
         } else {
             self.oracle.given.remove(&group);
         }
@@ -53,7 +53,9 @@ impl World {
             let mut holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
             // One that took it for another reason, as it had got lost on the way, knows of no person.
             let pair = self.nodes.len() == 2;
-            let sent = |node: usize| pair && node == index || self.oracle.given.contains(&group);
+            let sent = |node: usize| {
+                pair && node == index || self.oracle.given.get(&group).is_some_and(|planned| pair || *planned)
+            };
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
                 // Among more nodes the answer may wait long for other groups.
                 let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };

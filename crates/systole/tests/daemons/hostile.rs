@@ -1,5 +1,5 @@
 //! What must not be inherited from Heartbeat: whatever a stranger on the network or on the serial line sends, the
-//! service stays. docs/develop/testing.md says for each known fault (F1 to F21) which test guards it.
+//! service stays. hostile/README.md says for each known fault (F1 to F21) which test guards it.
 //! Not here: rules of single frames (crates/wire), of numbering (crates/core), of the files (crates/config).
 pub mod calm;
 pub mod frames;
@@ -9,11 +9,11 @@ mod forged;
 mod malformed;
 pub mod replayed;
 
-/// Each fault has its row in docs/develop/testing.md, and each test named there is one.
+/// Each fault has its row in hostile/README.md, and each test named there is one.
 #[test]
 fn every_known_fault_has_a_test() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = std::fs::read_to_string(root.join("docs/develop/testing.md")).unwrap();
+    let page = std::fs::read_to_string(root.join("crates/systole/tests/daemons/hostile/README.md")).unwrap();
     let rows: Vec<Vec<&str>> = page.lines().filter(|l| l.starts_with("| F")).map(|l| l.split('|').collect()).collect();
     let ids: Vec<&str> = rows.iter().flat_map(|row| row[1].split(',').map(str::trim)).collect();
     let expected: Vec<String> = (1..=21).map(|number| format!("F{number}")).collect();
@@ -24,7 +24,7 @@ fn every_known_fault_has_a_test() {
         assert!(!names.is_empty(), "{row:?}");
         for name in names {
             let found = sources.contains(&format!("fn {name}(")) || sources.contains(&format!("fn {name}<"));
-            assert!(found, "docs/develop/testing.md names {name}, which is no test");
+            assert!(found, "hostile/README.md names {name}, which is no test");
         }
     }
 }

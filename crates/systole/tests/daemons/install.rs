@@ -1,5 +1,7 @@
 //! docs/install.md, monitoring.md and operate.md, typed word by word on two new machines, each with a systemd of its own.
 //! Not here: the package as it is published (packaging/test-install.sh); this one has the program under test in it.
+mod pages;
+
 use crate::unit::throwaway::{Throwaway, soon};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

@@ -122,6 +122,26 @@ fn todays_version_owns_beside_a_released_one() {
     released().iter().for_each(|released| live_together(TODAY, released));
 }
 
+/// The released versions refuse that line, so it stands only on the node that was upgraded.
+#[test]
+#[ignore = "make upgrade builds the released version first"]
+fn beside_a_released_version_no_witness_is_waited_for() {
+    for released in released() {
+        let mut pair = pair("off", HARESOURCES);
+        install(&pair.alpha, &released);
+        pair.beta.sh("echo '#@ witness pi 192.168.1.3' >>/etc/ha.d/ha.cf");
+        pair.alpha.start();
+        pair.settled("alpha");
+        let from = Instant::now();
+        pair.beta.start();
+        pair.wait("the reason", |pair| Ok(pair.beta.shown()["troubles"].to_string().contains("an earlier version")));
+        pair.both_active();
+        pair.undisturbed("alpha", from);
+        pair.alpha.power_cut();
+        pair.settled("beta");
+    }
+}
+
 /// What `check` makes of the files of a machine: what all nodes must have in common, as a number; nothing where it refuses them.
 fn meant(member: &Member, program: &str) -> Option<u64> {
     let said = member.node.run(&[program, "check", "--format", "json"]).unwrap().out;

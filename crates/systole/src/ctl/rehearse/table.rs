@@ -74,7 +74,7 @@ pub(super) fn outage(row: &Row, group: usize) -> String {
 
 fn verdict(course: Option<&Course>) -> &'static str {
     match course {
-        Some(course) if course.badness().0 => "TWO MASTERS",
+        Some(course) if course.badness().0 => "SPLIT BRAIN",
         Some(course) if course.lasting == Stands::Nowhere => "NOT SERVED",
         Some(course) if course.cleanup => "needs cleanup",
         _ => "",
@@ -86,7 +86,7 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[Pair], all: bool) -> String {
     let share = |count: usize| format!("{count} ({} %)", (count * 100 + summary.pairs / 2) / summary.pairs.max(1));
     let mut text = format!(
         "Pairs: {} of them, each at once and one {} or {} after the other, either way round.\n  \
-         {} make two masters, {} of these although neither fault does so alone.\n  \
+         {} make a split brain, {} of these although neither fault does so alone.\n  \
          {} leave a group without service until something is mended, {} of these although a machine could serve it.\n",
         summary.pairs,
         gap(rehearsal, 1),

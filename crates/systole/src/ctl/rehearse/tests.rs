@@ -51,7 +51,7 @@ fn two_masters_stand_first_and_are_named() {
     let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"));
     let page = table::page(&rehearsal, false);
     let first = page.lines().nth(2).unwrap();
-    assert!(first.contains("both nodes hold it until it is mended") && first.ends_with("TWO MASTERS"), "{page}");
+    assert!(first.contains("both nodes hold it until it is mended") && first.ends_with("SPLIT BRAIN"), "{page}");
 }
 
 #[test]

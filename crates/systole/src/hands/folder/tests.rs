@@ -4,7 +4,7 @@
 use super::bucket::{KEYS, credentials, region_of};
 use super::*;
 use crate::hands::task::poll_until;
-use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, skipped};
+use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, ip, skipped};
 use systole_config::Folder as Place;
 
 fn both(place: &Place, directory: &Path) -> [Folder; 2] {
@@ -85,6 +85,7 @@ fn an_object_store_gives_each_number_away_once() {
         return skipped("an object store: packaging/moto.sh has not installed moto");
     }
     in_private_network_for(Duration::from_secs(300), || async move {
+        ip("link set lo up");
         let directory = tempfile::tempdir().unwrap();
         let place = Place::S3 {
             server: "http://127.0.0.1:5000".into(),

@@ -37,7 +37,8 @@ async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
         assert!(asked.starts_with("GET /primary HTTP/1.0\r\n"), "{asked}");
         assert_eq!((found.0, &*found.1.replace(&format!("http://{page_url}"), "PAGE")), (lead, said));
     }
-    drop(listener);
+    // Not only closed: a process that another test is just starting has a copy of it.
+    rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
     let (lead, said) = page(&url(port)).await;
     assert!(lead == Lead::Unclear && said.contains("refused"), "{said}");
 }

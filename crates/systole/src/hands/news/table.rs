@@ -138,7 +138,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
         tell Detail "two of three decide: {why}";
     Event::Rule { why, .. } =>
         log Warn "No third voice counts: {why}."
-        tell Detail "no third voice counts: {why}";
+        tell Trouble "no third voice counts: {why}";
     StandsBack { over: false } =>
         log Warn "No other voice answers: the addresses are off until one does, and the services run on."
         tell Detail "no other voice answers {me}, so its addresses are off";

@@ -1,0 +1,98 @@
+//! The pages whose blocks name no machine, typed on the same two machines: the French tutorial, and the swap with Heartbeat.
+//! Not here: the serial cable, which these machines lack.
+
+use super::{NAMES, Room, blocks, comes, log, typed};
+use std::path::Path;
+
+/// Nobody types these on a node, or they never end.
+const LEFT_OUT: [&str; 3] = ["make ", "stty ", "journalctl -f"];
+
+/// Its blocks with the names of these machines: kind and text.
+fn page(name: &str) -> Vec<(String, String)> {
+    let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name)).unwrap();
+    let text =
+        text.replace("nico.test.local", NAMES[0]).replace("dracofeu", NAMES[1]).replace("serial /dev/ttyS0\n", "");
+    blocks(&text).into_iter().map(|block| (block.kind, block.text)).collect()
+}
+
+impl Room {
+    /// Writes a file, or types line by line. A warning of `check`, or a `status` before the other node is there, stops nobody.
+    fn enter(&self, machine: usize, (kind, text): &(String, String)) {
+        if kind != "sh" {
+            return std::fs::write(self.machines[machine].path(&format!("/etc/ha.d/{kind}")), text).unwrap();
+        }
+        for line in text.lines().filter(|line| !LEFT_OUT.iter().any(|word| line.starts_with(word))) {
+            let ended = typed(&self.machines[machine], line);
+            let most = [("systole check", 1), ("systole status", 2)]
+                .iter()
+                .find(|(words, _)| line.contains(words))
+                .map_or(0, |(_, most)| *most);
+            assert!(
+                ended.status.code() <= Some(most),
+                "on {}: {line}\n{ended:?}\n{}",
+                NAMES[machine],
+                log(&self.machines)
+            );
+        }
+    }
+
+    fn serves(&self, name: &str) {
+        assert!(comes(|| self.served(1) == format!("{name}\n").as_bytes()), "{name}\n{}", log(&self.machines));
+    }
+}
+
+#[test]
+#[ignore = "minutes; after a change of that page"]
+fn the_french_tutorial() {
+    let room = Room::new();
+    for block in page("tutoriel.fr.md").iter().filter(|(_, text)| !text.starts_with("stty")) {
+        (0..2).for_each(|machine| room.enter(machine, block));
+    }
+    room.serves("alpha");
+    room.type_until(0, "systole standby; systole why", None);
+    room.serves("beta");
+}
+
+#[test]
+#[ignore = "minutes, and a download of Heartbeat's package; after a change of that page"]
+fn from_heartbeat_and_back() {
+    let (room, page) = (Room::new(), page("migrating.md"));
+    let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
+        panic!("{page:?}")
+    };
+    for (number, machine) in room.machines.iter().enumerate() {
+        let mut download = std::process::Command::new("apt-get");
+        assert!(
+            download
+                .args(["-q", "download", "heartbeat"])
+                .current_dir(machine.path("/var/cache/apt/archives"))
+                .status()
+                .unwrap()
+                .success()
+        );
+        let alone = "cp -r /etc/systemd/system/systoled.service.d /etc/systemd/system/heartbeat.service.d";
+        room.type_until(
+            number,
+            &format!("{alone}; apt-get install apache2 heartbeat; systemctl disable --now apache2"),
+            None,
+        );
+        [ha_cf, haresources, authkeys].into_iter().for_each(|file| room.enter(number, file));
+        room.type_until(
+            number,
+            "hostname >/var/www/html/index.html; chmod 600 /etc/ha.d/authkeys; systemctl restart heartbeat",
+            None,
+        );
+    }
+    room.serves("alpha");
+    (0..2).for_each(|machine| [check, backup].into_iter().for_each(|block| room.enter(machine, block)));
+    room.enter(1, idle);
+    room.type_until(0, "cl_status nodestatus beta", Some("active"));
+    room.enter(0, stop);
+    room.serves("beta");
+    room.enter(0, serving);
+    room.serves("alpha");
+    room.enter(1, back);
+    room.type_until(1, "cl_status nodestatus alpha", Some("active"));
+    room.enter(0, back);
+    assert!(comes(|| !room.served(1).is_empty()), "{}", log(&room.machines));
+}
