@@ -3,8 +3,9 @@
 //! seed first: `CHAOS_SEED=7` does the same again.
 mod misfortune;
 
-use crate::pair::{MEDIA, Pair, pair_with};
+use crate::pair::{MEDIA, Member, Pair, pair_with};
 use crate::stalls::{Dice, number};
+use crate::witness::{THIRD, three};
 use misfortune::Misfortune;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -45,15 +46,20 @@ fn line(what: &str, cost: &Cost) -> String {
     )
 }
 
-/// A pair with usual times and the tutorial's links. `CHAOS_SERIAL=0` leaves it one network alone.
-fn usual() -> Pair {
-    let links = if number("CHAOS_SERIAL", 1) == 0 { "bcast eth0\n" } else { MEDIA };
-    pair_with(&format!("#@ profile default\n{links}auto_failback on\nnode alpha beta\n"))
+/// A pair with usual times and the tutorial's links. `CHAOS_SERIAL=0` leaves it one network, and gives it a witness.
+fn usual() -> (Pair, Option<Member>) {
+    if number("CHAOS_SERIAL", 1) != 0 {
+        return (pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n")), None);
+    }
+    let (pair, mut witness) = three("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
+    pair.edit(|text| text.replace("auto_failback off", "auto_failback on"));
+    witness.start();
+    (pair, Some(witness))
 }
 
 fn run(seed: u64, span: Duration) {
     println!("CHAOS_SEED={seed}");
-    let mut pair = usual();
+    let (mut pair, _witness) = usual();
     let router = pair.lab.client("192.168.1.254/24").unwrap();
     for member in pair.both_mut() {
         member.node.routed_by("192.168.1.254").unwrap();

@@ -83,7 +83,7 @@ fn machine(number: usize, package: &Path) -> Throwaway {
         ("/etc/systemd/system/network-online.target", ALONE),
         ("/etc/systemd/system/systoled.service.d/test.conf", ALONE),
         ("/etc/systemd/system/apache2.service.d/test.conf", APACHE),
-        ("/etc/apt/apt.conf.d/99test", "APT::Get::Assume-Yes \"true\";\n"),
+        ("/etc/apt/apt.conf.d/99test", "APT::Get::Assume-Yes \"true\";\nAPT::Install-Recommends \"false\";\n"),
         (&format!("/srv/{PACKAGE}"), ""),
     ];
     let journal = JOURNAL.map(|unit| std::fs::read_to_string(format!("/lib/systemd/system/{unit}")).unwrap());
@@ -131,7 +131,8 @@ fn typed(machine: &Throwaway, text: &str) -> Output {
 
 fn log(machines: &[Throwaway; 2]) -> String {
     let said = |machine: &Throwaway| {
-        let ended = machine.run(&["sh", "-c", "systole status; systole why; systemctl status systoled apache2"]);
+        let ended =
+            machine.run(&["sh", "-c", "systole status; systole why; systemctl status systoled heartbeat apache2"]);
         format!("{}{}", String::from_utf8_lossy(&ended.stdout), String::from_utf8_lossy(&ended.stderr))
     };
     machines.iter().zip(NAMES).map(|(machine, name)| format!("--- {name}\n{}", said(machine))).collect()

@@ -12,10 +12,10 @@ use systole_lab::Machine;
 
 const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
 const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a04856b1f0c9d8e7a6b5c4\n";
-const THIRD: &str = "192.168.1.3";
+pub const THIRD: &str = "192.168.1.3";
 
 /// A pair with those lines in ha.cf, and a third machine with the same files. No daemon runs yet.
-fn three(times: &str, lines: &str) -> (Pair, Member) {
+pub fn three(times: &str, lines: &str) -> (Pair, Member) {
     let pair = pair_with(&format!("{times}bcast eth0\nauto_failback off\nnode alpha beta\n{lines}\n"));
     pair.write("authkeys", KEYS, 0o600);
     let program = Some(env!("CARGO_BIN_EXE_systole").into());

@@ -60,16 +60,12 @@ fn from_heartbeat_and_back() {
     let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
         panic!("{page:?}")
     };
-    for (number, machine) in room.machines.iter().enumerate() {
-        let mut download = std::process::Command::new("apt-get");
-        assert!(
-            download
-                .args(["-q", "download", "heartbeat"])
-                .current_dir(machine.path("/var/cache/apt/archives"))
-                .status()
-                .unwrap()
-                .success()
-        );
+    let mut download = std::process::Command::new("sh");
+    download.args(["-c", "apt-get -q download heartbeat && for to; do mkdir $to && cp heartbeat*.deb $to; done", "sh"]);
+    download.args(room.machines.iter().map(|machine| machine.path("/srv/archives"))).current_dir(&room.directory);
+    assert!(download.status().unwrap().success());
+    for number in 0..2 {
+        room.type_until(number, "echo 'Dir::Cache::archives \"/srv/archives\";' >/etc/apt/apt.conf.d/zz-test", None);
         let alone = "cp -r /etc/systemd/system/systoled.service.d /etc/systemd/system/heartbeat.service.d";
         room.type_until(
             number,
@@ -77,6 +73,10 @@ fn from_heartbeat_and_back() {
             None,
         );
         [ha_cf, haresources, authkeys].into_iter().for_each(|file| room.enter(number, file));
+        // It belongs to resource-agents, and went with the directory.
+        std::fs::copy("/etc/ha.d/shellfuncs", room.machines[number].path("/etc/ha.d/shellfuncs")).unwrap();
+        // Without a mailer Heartbeat starts nothing of that group.
+        room.type_until(number, "sed -i 's/ MailTo::root//' /etc/ha.d/haresources", None);
         room.type_until(
             number,
             "hostname >/var/www/html/index.html; chmod 600 /etc/ha.d/authkeys; systemctl restart heartbeat",

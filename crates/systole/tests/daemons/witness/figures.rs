@@ -41,7 +41,8 @@ fn power_cuts() {
     let _alone = Turn::alone();
     with_each("power cut to the page", 5, |pair| {
         pair.browse(Duration::from_millis(5)).unwrap();
-        pair.settled("alpha");
+        // A node that has just looked at its folder for the first time goes by no sign before the next beat.
+        pair.idle(Duration::from_secs(4)).unwrap();
         let cut = pair.alpha.power_cut();
         pair.first_page("beta", cut).unwrap() - cut
     });
