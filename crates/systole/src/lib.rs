@@ -26,6 +26,7 @@ mod protocol;
 #[cfg(test)]
 mod samples;
 mod seldom;
+mod socket;
 mod state;
 mod text;
 mod time;

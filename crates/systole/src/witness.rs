@@ -5,7 +5,8 @@ pub mod duties;
 mod pairs;
 
 use crate::paths::Paths;
-use crate::protocol::{REQUEST_MAX, Told, lines, refused, socket};
+use crate::protocol::{REQUEST_MAX, Told, lines, refused};
+use crate::socket;
 use duties::Duties;
 use pairs::Pairs;
 use std::cell::RefCell;

@@ -18,7 +18,7 @@ use super::work::Report;
 use crate::bridge::Level;
 use crate::protocol::Finding;
 use crate::protocol::Reply;
-use crate::protocol::socket::{self, READERS};
+use crate::socket::{self, READERS};
 use connection::Desk;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@ use super::agent::{Action, Failure, Limits};
 use super::work::Report;
 use crate::bridge::{Begin, Level};
 use crate::protocol::Finding;
-use crate::protocol::socket::{READERS, group_id};
+use crate::socket::{READERS, group_id};
 use crate::state::{Directory, Store, Writer};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;

@@ -8,7 +8,6 @@ mod finding;
 mod history;
 pub mod level;
 pub mod lines;
-pub mod socket;
 mod tally;
 mod witnessing;
 
