@@ -24,6 +24,10 @@ for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite
     link ../../bin/systole "usr/share/heartbeat/$name"
 done
 
+# Old files of DRBD name its handler in either place.
+for directory in lib libexec; do link ../../bin/systole "usr/$directory/heartbeat/drbd-peer-outdater"; done
+for script in packaging/resource.d/*; do put "$script" "usr/lib/systole/${script#packaging/}" 755; done
+
 for unit in packaging/*.service; do put "$unit" "usr/lib/systemd/system/${unit##*/}"; done
 put packaging/logind.conf usr/lib/systemd/logind.conf.d/zz-systole.conf
 put packaging/systoled.openrc etc/init.d/systoled 755

@@ -43,6 +43,9 @@ if [ "$1" -eq 0 ]; then set -- remove; else set -- upgrade; fi
 /usr/bin/*
 /usr/sbin/*
 /usr/lib/*/*/*systole*
+/usr/lib/systole
+/usr/lib/heartbeat
+/usr/libexec/heartbeat
 /usr/share/heartbeat
 /usr/share/bash-completion/*/*
 /usr/share/fish/*/*

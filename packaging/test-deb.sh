@@ -24,7 +24,7 @@ for name in cl_status cl_respawn; do holds lrwxrwxrwx "./usr/bin/$name -> systol
 for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
     holds lrwxrwxrwx "./usr/share/heartbeat/$name -> \.\./\.\./bin/systole"
 done
-if grep ' \./usr/libexec' "$work/contents"; then fault "these would be started by Heartbeat's old init script"; fi
+if grep ' \./usr/libexec.*[^/]$' "$work/contents" | grep -v drbd-peer-outdater; then fault "these would be started by Heartbeat's old init script"; fi
 for unit in systoled systole-web; do holds -rw-r--r-- "./usr/lib/systemd/system/$unit.service"; done
 holds -rw-r--r-- ./usr/share/doc/systole/copyright
 holds -rw-r--r-- ./usr/share/doc/systole/libraries.gz

@@ -2,6 +2,7 @@
 //! Inputs need not make sense together; what the core does about them must. Here is the driver, which behaves as heart
 //! does; not the choice of inputs (core/inputs.rs), nor what is checked (core/watch.rs).
 
+mod copies;
 mod inputs;
 mod scene;
 mod watch;

@@ -19,6 +19,11 @@ pub fn called(groups: &[Group]) -> BTreeMap<String, String> {
     }
     let mut called: BTreeMap<_, _> =
         found.into_iter().filter_map(|(word, key)| Some((word, key?.to_owned()))).collect();
+    // A handler knows its copy by the whole word.
+    for group in groups {
+        let copies = group.resources.iter().filter(|resource| resource.copy.is_some());
+        called.extend(copies.map(|copy| (copy.word.to_lowercase(), group.key.clone())));
+    }
     // A name goes before a word of another line. Its own spelling goes before another name in lower case.
     let named = || groups.iter().filter_map(|group| Some((group.name.clone()?, group.key.clone())));
     called.extend(named().map(|(name, key)| (name.to_lowercase(), key)).chain(named()));

@@ -95,7 +95,7 @@ mod tests {
                 Some('0'..='9') => (ResourceKind::Address, vec![word.to_owned()]),
                 _ => (ResourceKind::ResourceD { path: word.split("::").next().unwrap_or_default().into() }, arguments),
             };
-            Resource { word: word.to_owned(), kind, arguments, watching: Watching::default() }
+            Resource { word: word.to_owned(), kind, arguments, watching: Watching::default(), copy: None }
         };
         text.split_whitespace().map(resource).collect()
     }

@@ -207,6 +207,9 @@ pub struct Resource {
     /// What `#@ RESOURCE: ...` says.
     #[serde(default)]
     pub watching: Watching,
+    /// Where its data have a copy on each node: the script that knows `fit`, `alone`, `both` and `rejoin`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<PathBuf>,
 }
 
 impl Resource {

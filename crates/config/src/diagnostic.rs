@@ -79,7 +79,7 @@ pub struct Diagnostic {
 
 impl Diagnostic {
     /// About a file as a whole.
-    pub(crate) fn of_file(
+    pub fn of_file(
         severity: Severity,
         code: &'static str,
         file: FileKind,
@@ -105,7 +105,7 @@ impl Diagnostic {
         self
     }
 
-    pub(crate) fn note(mut self, note: impl Into<String>) -> Self {
+    pub fn note(mut self, note: impl Into<String>) -> Self {
         self.notes.push(note.into());
         self
     }

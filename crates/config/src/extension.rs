@@ -257,7 +257,7 @@ fn of_group(word: &Word) -> Option<Result<GroupWord, watching::Bad>> {
     let span = word.span.clone();
     Some(match name {
         "retries" => watching::retries(value).map(GroupWord::Retries),
-        "warm" => watching::warm(value).map(|value| GroupWord::Warm(Spanned { value, span })),
+        "warm" => watching::yes_or_no(value).map(|value| GroupWord::Warm(Spanned { value, span })),
         "follow" => watching::follow(value).map(|value| GroupWord::Follow(Spanned { value, span })),
         "nodes" => Ok(GroupWord::Nodes(Spanned { value: value.to_owned(), span })),
         _ => return None,

@@ -2,6 +2,7 @@
 //! Not here: lines (haresources.rs), the search for a word (lookup.rs), what stands there twice (groups/twice.rs).
 
 mod boot;
+pub(crate) mod copy;
 mod deaf;
 mod follow;
 mod once;
@@ -50,11 +51,13 @@ pub(crate) fn make<'a>(
     page: Page<'a>,
     entries: &'a [Entry],
     nodes: &[NodeName],
+    guards: copy::Guards,
     around: &'a Surroundings,
     found: &'a mut Vec<Diagnostic>,
 ) -> Groups {
     let words = entries.iter().flat_map(|entry| &entry.words).map(|word| word.value.as_str()).collect();
-    let mut maker = Maker { page, around, found, words, groups: Groups::default(), seen: Seen::default() };
+    let (groups, seen, is_pair) = (Groups::default(), Seen::default(), nodes.len() == 2);
+    let mut maker = Maker { page, around, guards, is_pair, found, words, groups, seen };
     for entry in entries.iter().take(GROUPS_MAX) {
         if too_many(page, maker.found) {
             break;
@@ -78,6 +81,8 @@ pub(crate) fn make<'a>(
 struct Maker<'a> {
     page: Page<'a>,
     around: &'a Surroundings,
+    guards: copy::Guards,
+    is_pair: bool,
     found: &'a mut Vec<Diagnostic>,
     /// All resource words of the file.
     words: BTreeSet<&'a str>,
@@ -98,7 +103,8 @@ impl Maker<'_> {
             if too_many(self.page, self.found) {
                 return;
             }
-            let Some(resource) = self.resource(word) else { continue };
+            let Some(mut resource) = self.resource(word) else { continue };
+            self.find_copy(&mut resource, word);
             let needs = self.inspect(&resource, word);
             if let Some(name) = needs.filter(|name| !interfaces.contains(name)) {
                 interfaces.push(name);
@@ -128,7 +134,8 @@ impl Maker<'_> {
         // Somebody else may have an address of it; where it has none there is nothing to ask for.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
         let probe = if addresses { Probing::On } else { Probing::Off };
-        let once = resources.iter().any(once::is_needed);
+        let copy = self.copy(entry, &resources);
+        let once = copy.is_some() || resources.iter().any(once::is_needed);
         self.groups.core.push(GroupSettings {
             id,
             key: key.clone(),
@@ -139,6 +146,7 @@ impl Maker<'_> {
             once,
             warm,
             follows: entry.follow.is_some(),
+            copy,
         });
         let (name, home) = (entry.name.clone(), entry.home.clone());
         let follow = entry.follow.as_ref().map(|follow| follow.value.clone());

@@ -44,6 +44,8 @@ pub(crate) struct HaCf {
     /// `#@ probe` and `#@ expire`.
     pub probe: Probing,
     pub expire: bool,
+    /// A line names `dopd`.
+    pub dopd: bool,
     /// `#@ outside`.
     pub outside: bool,
     /// `#@ profile`.
@@ -77,6 +79,7 @@ pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagn
         probe: Probing::On,
         expire: true,
         outside: true,
+        dopd: false,
         profile: None,
         fastdead: FastDead::Auto,
         witness: None,

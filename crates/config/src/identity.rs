@@ -51,7 +51,9 @@ mod tests {
 
     fn of(kind: ResourceKind, arguments: &str) -> String {
         let arguments = arguments.split_whitespace().map(str::to_owned).collect();
-        Resource { word: "as it is written".into(), kind, arguments, watching: Watching::default() }.identity().unwrap()
+        Resource { word: "as it is written".into(), kind, arguments, watching: Watching::default(), copy: None }
+            .identity()
+            .unwrap()
     }
 
     #[test]

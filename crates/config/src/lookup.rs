@@ -27,7 +27,9 @@ pub(crate) struct NotFound {
 
 /// Finds what runs a word such as `IPaddr2::192.168.1.236/24/eth0:0`.
 pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, NotFound> {
-    let made = |kind, arguments| Ok(Resource { word: word.to_owned(), kind, arguments, watching: Watching::default() });
+    let made = |kind, arguments| {
+        Ok(Resource { word: word.to_owned(), kind, arguments, watching: Watching::default(), copy: None })
+    };
     if is_bare_address(word) {
         return made(ResourceKind::Address, vec![word.to_owned()]);
     }
@@ -47,7 +49,10 @@ pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, No
     let unit = || unit(&name, catalogue).filter(|_| catalogue.systemd_runs).map(|unit| ResourceKind::Systemd { unit });
     let apache = || (name == "apache2" && !catalogue.systemd_runs).then_some(ResourceKind::Apache);
     let lsb = || catalogue.lsb.get(&name).map(|path| ResourceKind::Lsb { path: path.clone() });
-    match kind.or_else(script).or_else(unit).or_else(apache).or_else(lsb) {
+    let shipped = || catalogue.shipped.get(&name).map(|path| ResourceKind::ResourceD { path: path.clone() });
+    // `drbd` alone is DRBD's own unit. Units take no arguments, so `drbd::r0` is ours.
+    let with_arguments = || shipped().filter(|_| !arguments.is_empty());
+    match kind.or_else(script).or_else(with_arguments).or_else(unit).or_else(apache).or_else(lsb).or_else(shipped) {
         Some(kind) => made(kind, arguments),
         None => Err(not_found(&name, word, catalogue)),
     }
@@ -116,7 +121,8 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
 }
 
 fn is_known(name: &str, catalogue: &Catalogue) -> bool {
-    NATIVE.contains(&name) || catalogue.resource_d.contains_key(name) || catalogue.lsb.contains_key(name)
+    NATIVE.contains(&name)
+        || [&catalogue.resource_d, &catalogue.shipped, &catalogue.lsb].iter().any(|all| all.contains_key(name))
 }
 
 /// The unit of that name, with its suffix; of `openvpn@office` the template counts.
@@ -156,7 +162,8 @@ fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
         return NotFound { why, meant: Some(whole(here)), sure: true, notes };
     }
     let units = catalogue.units.iter().filter(|_| catalogue.systemd_runs).filter_map(|u| u.strip_suffix(".service"));
-    let names = catalogue.resource_d.keys().chain(catalogue.lsb.keys()).map(String::as_str);
+    let names =
+        catalogue.resource_d.keys().chain(catalogue.shipped.keys()).chain(catalogue.lsb.keys()).map(String::as_str);
     let elsewhere = services::on_debian(name);
     let known: Vec<&str> = NATIVE.into_iter().chain(names).chain(units).filter(|_| elsewhere.is_none()).collect();
     let near = nearest(name, known.iter().copied());

@@ -5,6 +5,7 @@ use crate::authkeys::{self, AuthKeys};
 use crate::configuration::{Configuration, PingNode};
 use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
 use crate::extension::witness::Witness;
+use crate::groups::copy::Guards;
 use crate::groups::{self, Groups};
 use crate::ha_cf::{self, HaCf};
 use crate::sources::{SourceFile, Sources, path_of, plain};
@@ -60,7 +61,8 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
         let page = Page { file: FileKind::Haresources, path: &file.path, text: &file.text };
         writable(page, file, &mut found);
         let entries = haresources::parse(page, &names, &around.catalogue, &mut found);
-        groups::make(page, &entries, &names, around, &mut found)
+        let guards = main.as_ref().map(|main| Guards { arbiter: main.file.witness.is_some(), dopd: main.file.dopd });
+        groups::make(page, &entries, &names, guards.unwrap_or_default(), around, &mut found)
     });
     if let (Some(source), Some(Head { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
         let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
@@ -214,6 +216,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         pulse: true,
         deadping,
         third,
+        fenced: Vec::new(),
         digest,
     };
     Some(Configuration {
@@ -265,6 +268,9 @@ fn digest(
         for resource in group.resources.iter().filter(|r| r.watching.warm == Some(true)) {
             text.push_str(&format!("\nwarm {} {}", group.key, resource.word));
         }
+    }
+    for resource in groups.groups.iter().flat_map(|group| &group.resources) {
+        text.extend(resource.watching.alone.map(|alone| format!("\nalone {} {alone}", resource.word)));
     }
     for (group, follow) in groups.groups.iter().filter_map(|group| Some((group, group.follow.as_ref()?))) {
         text.push_str(&format!("\nfollow {} {follow}", group.key));

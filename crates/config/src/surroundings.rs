@@ -127,6 +127,10 @@ fn network(address: IpAddr, prefix: u8) -> IpAddr {
 pub struct Catalogue {
     /// Executable scripts of `resource.d`, by name.
     pub resource_d: BTreeMap<String, PathBuf>,
+    /// Those that came with this program.
+    pub shipped: BTreeMap<String, PathBuf>,
+    /// Scripts of both that call themselves a copy.
+    pub copies: BTreeSet<PathBuf>,
     /// Executable init scripts, by name.
     pub lsb: BTreeMap<String, PathBuf>,
     /// Scripts of both kinds that surely do not know the question `status`.

@@ -1,5 +1,5 @@
 //! How services are watched: the `#@` words `monitor`, `timeout`, `start`, `stop`, `retries`, `check`, `expect`,
-//! `stop-fail`, `warm` and `follow`, as values. Not here: their place in the files (extension/services.rs), the watching (hands).
+//! `stop-fail`, `warm`, `alone` and `follow`, as values. Not here: their place in the files (extension/services.rs), the watching (hands).
 
 use crate::duration;
 use serde::{Deserialize, Serialize};
@@ -22,6 +22,9 @@ pub struct Watching {
     pub expect: Option<Expect>,
     /// It runs on every node that may take its group.
     pub warm: Option<bool>,
+    /// A copy goes on alone by the silence of the other node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alone: Option<bool>,
 }
 
 impl Watching {
@@ -37,6 +40,7 @@ impl Watching {
             check: self.check.clone().or_else(|| usual.check.clone()),
             expect: self.expect.clone().or_else(|| usual.expect.clone()),
             warm: self.warm.or(usual.warm),
+            alone: self.alone.or(usual.alone),
         }
     }
 }
@@ -161,7 +165,7 @@ pub(crate) fn stop_fail(text: &str) -> Result<StopFail, Bad> {
     }
 }
 
-pub(crate) fn warm(text: &str) -> Result<bool, Bad> {
+pub(crate) fn yes_or_no(text: &str) -> Result<bool, Bad> {
     match text {
         "yes" => Ok(true),
         "no" => Ok(false),

@@ -4,14 +4,17 @@
 //! Claims carry state, never events: a lost beat delays, it cannot confuse.
 
 use crate::names::{Generation, GroupId, NodeName, Sequence};
+use crate::right::CopyWord;
 use crate::vote::Vote;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 /// The version of the beat's meaning that this code speaks. A peer with a higher one is still understood
 /// as far as these fields go.
-pub const BEAT_VERSION: u16 = 5;
-/// The version of a beat with a vote.
+pub const BEAT_VERSION: u16 = 6;
+/// The version of a beat that speaks of copies.
+pub const BEAT_WITH_COPIES: u16 = 6;
+/// The version of a beat with a vote, and without copies.
 pub const BEAT_WITH_VOTE: u16 = 5;
 /// The version of a beat that speaks of neighbours or of maintenance, and has no vote.
 pub const BEAT_WITH_OUTLOOK: u16 = 4;
@@ -58,6 +61,9 @@ pub struct Beat {
     /// Where there is a third voice. Version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote: Option<Vote>,
+    /// One for each group with a copy. Version 6.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copies: Vec<CopyWord>,
     /// Every other node that the sender hears now.
     pub hears: Vec<Hears>,
     /// One claim per group of the sender's haresources.

@@ -2,6 +2,7 @@
 //! Here is the order in which things are settled; the rules themselves lie in the rooms of what they change.
 
 use crate::clock::Clock;
+use crate::copies::{Replica, Shelf};
 use crate::group::Group;
 use crate::guard::Guard;
 use crate::heartbeat::Old;
@@ -18,6 +19,7 @@ use crate::settings::Settings;
 use crate::table::Table;
 use crate::time::Moment;
 use crate::voices::Voices;
+use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -40,6 +42,8 @@ pub struct Cluster {
     pub(crate) maintenance: Maintenance,
     #[serde(default)]
     pub(crate) voices: Voices,
+    #[serde(default)]
+    pub(crate) shelf: Shelf,
     pub(crate) outbox: Outbox,
 }
 
@@ -48,7 +52,8 @@ impl Cluster {
     pub fn new(settings: Settings, identity: Identity, now: Moment) -> Self {
         let others = settings.nodes.iter().filter(|n| **n != settings.me);
         let peers = others.map(|n| (n.clone(), Peer::new(n.clone(), &settings.links, &identity, now))).collect();
-        let groups = settings.groups.iter().map(|g| Group::new(g.clone(), now)).collect();
+        let replica = |copy| Replica::new(copy, Seat::of(&settings.me, &settings.nodes), &identity.rights, now);
+        let groups = settings.groups.iter().map(|g| Group::new(g.clone(), g.copy.map(replica), now)).collect();
         let before_first = before_first(identity.uuid, identity.generation, identity.chance);
         let mut outbox = Outbox::guarded_by(Guard::new(&settings, &identity.known));
         outbox.tell(Event::LocalState { state: NodeState::Up });
@@ -66,6 +71,7 @@ impl Cluster {
             old: None,
             asks: Asks::default(),
             maintenance: Maintenance::default(),
+            shelf: Shelf::default(),
             outbox,
             settings,
         }
@@ -108,6 +114,10 @@ impl Cluster {
             Input::Reply(Reply::Outside { interface, hosts }) => self.seen_outside(interface, hosts),
             Input::Reply(Reply::Pulse { echo, node }) => self.heard_pulse(node.as_ref(), echo),
             Input::Reply(Reply::Folder { answer }) => self.heard_folder(answer),
+            Input::Reply(Reply::Right { copy, line }) => self.heard_line(copy, line),
+            Input::Reply(Reply::Fenced { node, off }) => self.heard_fence(node, off),
+            Input::RightsWritten { records } => self.records_written(&records),
+            Input::Sighted { group, sight } => self.sighted(group, sight),
             Input::RuleWritten { agreed } => self.rule_written(agreed),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::Paused { pause } => self.weigh_pause(pause),
@@ -143,6 +153,8 @@ impl Cluster {
             // What was refused to the operator is not asked of anybody in the next beat either.
             self.settle_groups();
         }
+        self.settle_copies();
+        self.settle_fences();
         self.ask_voices();
         self.settle_restart();
         self.settle_halt();

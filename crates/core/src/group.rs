@@ -27,6 +27,7 @@ pub(crate) use reason::Move;
 pub(crate) use state::{Ailing, Gift, Hold, Leftover, State, Step, Uncabled, Warm};
 
 use crate::beat::{Beat, Claim, ClaimState, Fitness};
+use crate::copies::Replica;
 use crate::decision::Decision;
 use crate::job::{JobId, JobKind};
 use crate::names::{NodeName, Sequence};
@@ -54,6 +55,9 @@ pub(crate) struct Group {
     /// Whether this node leads, where it follows a leader.
     #[serde(default)]
     pub(crate) following: Following,
+    /// Where its data have a copy on each node.
+    #[serde(default)]
+    pub(crate) copy: Option<Replica>,
     pub(crate) others: Others,
     /// Why one of its addresses belongs to no interface here now.
     pub(crate) lacks: Option<String>,
@@ -115,7 +119,7 @@ pub(crate) struct Account {
 }
 
 impl Group {
-    pub(crate) fn new(settings: GroupSettings, now: Moment) -> Self {
+    pub(crate) fn new(settings: GroupSettings, copy: Option<Replica>, now: Moment) -> Self {
         let why = "not yet looked what runs here".to_owned();
         Group {
             settings,
@@ -125,6 +129,7 @@ impl Group {
             failures: Failures::default(),
             warm: Warm::default(),
             following: Following::default(),
+            copy,
             others: Others::default(),
             lacks: None,
             job: None,
@@ -148,6 +153,10 @@ impl Group {
     /// Nothing of it runs here, by what is known.
     pub(crate) fn is_free(&self) -> bool {
         matches!(self.state, State::Idle(_) | State::Want { .. })
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        matches!(self.state, State::Stopping { .. } | State::Blocked)
     }
 
     pub(crate) fn hold(&self) -> Option<&Hold> {

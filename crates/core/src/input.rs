@@ -8,6 +8,7 @@ use crate::message::Message;
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::outside::{Lead, Power};
 use crate::question::Reply;
+use crate::right::{Record, Sight};
 use crate::status::Status;
 use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,10 @@ pub enum Input {
     Paused { pause: Pause },
     /// What [`Output::RememberRule`](crate::Output::RememberRule) said is on disk.
     RuleWritten { agreed: Agreed },
+    /// What [`Output::RememberRights`](crate::Output::RememberRights) said is on disk.
+    RightsWritten { records: Vec<(GroupId, Record)> },
+    /// How the copy of a group stands; told whenever that changes.
+    Sighted { group: GroupId, sight: Sight },
     /// A resource of a group that runs here has failed, by kernel event or by a check; `why` names it. Hands watches the
     /// group no more until it was started again. Of a group that does not run here: one of its warm services, or something
     /// of it comes back here again and again.
@@ -106,6 +111,10 @@ pub enum Ask {
     /// Take all groups, and do not wait initdead for a node that was never heard, nor for a third voice that is
     /// gone: the operator knows that the node is off.
     TakeoverNow,
+    /// The same, also where the copy of this node may lack confirmed writes.
+    AcceptLoss,
+    /// The copy of a group, named by its key, has lost the other one: may it go on alone?
+    Outdate { group: String },
     /// Move one group, named by its key, to a node.
     Move { group: String, node: NodeName },
     /// Forget the failures of a group, or of all.

@@ -8,6 +8,7 @@ use crate::job::Job;
 use crate::message::{Hold, Message, NodeState};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::question::{Question, Wire};
+use crate::right::{Record, Steer};
 use crate::time::Moment;
 use crate::vote::{Agreed, Rule};
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,10 @@ pub enum Output {
     RememberPause { pause: Pause },
     /// Keep this on disk, and say [`Input::RuleWritten`](crate::Input::RuleWritten) when it is there.
     RememberRule { agreed: Agreed },
+    /// Keep these on disk in place of all others; [`Input::RightsWritten`](crate::Input::RightsWritten) when they are there.
+    RememberRights { records: Vec<(GroupId, Record)> },
+    /// Have hands make this of the copy of a group; [`Input::Sighted`](crate::Input::Sighted) follows.
+    Steer { group: GroupId, steer: Steer },
     /// Take the addresses of these groups off, and leave the rest running. Those that were named before, and are still held, come
     /// back.
     Withhold { groups: Vec<GroupId> },
@@ -254,6 +259,18 @@ pub enum Event {
     StandsBack {
         over: bool,
     },
+    /// The copy of a group here, beside that of `node`; `number` is that of the line.
+    Copy {
+        group: GroupId,
+        key: String,
+        node: NodeName,
+        number: u64,
+        change: CopyChange,
+    },
+    Fence {
+        node: NodeName,
+        step: FenceStep,
+    },
     /// Shutdown asked for, and done.
     ShutdownBegun,
     ShutdownDone,
@@ -293,6 +310,29 @@ pub enum GroupChange {
     Blocked,
     /// Nobody may run it now.
     Refused,
+}
+
+/// What happened to a copy here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CopyChange {
+    /// It has just become the writer, and confirms alone until the other one follows.
+    Began,
+    /// It has lost the other one, and confirms alone.
+    Alone,
+    /// The other one has caught up.
+    Complete,
+    /// The other node has seized the right that this one had.
+    Overridden,
+}
+
+/// How far the switching off of a node is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FenceStep {
+    Shooting,
+    Off,
+    Failed { why: String },
 }
 
 /// How far a maintenance is.

@@ -2,6 +2,7 @@
 //! Not here: what follows for groups (placement.rs, safety.rs).
 
 mod candidate;
+mod fence;
 mod gaps;
 pub(crate) mod hearing;
 mod life;
@@ -32,6 +33,7 @@ use crate::node::Identity;
 use crate::status::Verdict;
 use crate::time::Moment;
 use crate::timing::Timing;
+use fence::Fencing;
 use gaps::Gaps;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -95,6 +97,8 @@ pub(crate) struct Peer {
     /// An operator has said that its machine is off, and it was not heard since.
     #[serde(default)]
     pub(crate) known_off: bool,
+    #[serde(default)]
+    pub(crate) fencing: Fencing,
     /// Counts until its present life is proven.
     pub(crate) unstopped: Unstopped,
 }
@@ -118,6 +122,7 @@ impl Peer {
             deaf: None,
             away: None,
             known_off: false,
+            fencing: Fencing::default(),
             unstopped: Unstopped::remembered(unstopped),
         }
     }
@@ -161,6 +166,7 @@ impl Peer {
         self.heard = Heard { last: Some(now), silence, asked: Asked::default(), examination: None };
         (self.refused.row, self.pulse.stop) = (None, None);
         self.known_off = false;
+        self.fencing.is_heard();
     }
 
     /// It has shown that it hears us: its present word counts, and replaces that of its earlier lives.

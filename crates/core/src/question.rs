@@ -3,6 +3,7 @@
 
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::pulse::Echo;
+use crate::right::Line;
 use crate::vote::Newest;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,10 @@ pub enum Question {
     Pulse { node: NodeName, links: Vec<LinkName> },
     /// Which is the newest number in the folder, after trying to create that one? Without one, whether the folder takes any.
     Folder { create: Option<Creation> },
+    /// Which is the newest line of this copy in the folder, after trying to take that number for this node?
+    Right { copy: GroupId, number: u64 },
+    /// Is the machine of this node off? With `shoot` it is switched off first.
+    Fence { node: NodeName, shoot: bool },
 }
 
 /// What came of a [`Question`].
@@ -45,6 +50,16 @@ pub enum Reply {
     /// An error is for people.
     Folder {
         answer: Result<(Newest, Made), String>,
+    },
+    /// With the mark of the folder; nothing where it gave no answer.
+    Right {
+        copy: GroupId,
+        line: Option<(u32, Line)>,
+    },
+    /// An error is for people.
+    Fenced {
+        node: NodeName,
+        off: Result<(), String>,
     },
 }
 

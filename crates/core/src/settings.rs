@@ -3,6 +3,7 @@
 
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::question::Probing;
+use crate::right::CopySettings;
 use crate::timing::Timing;
 use crate::vote::Third;
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,9 @@ pub struct Settings {
     /// Nothing in a pair without a witness, among more than three nodes, and in recordings of versions that had none.
     #[serde(default)]
     pub third: Option<Third>,
+    /// Nodes that a device can switch off (`#@ fence`).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fenced: Vec<NodeName>,
     /// Digest of everything that must be equal on all nodes.
     pub digest: u32,
 }
@@ -67,6 +71,9 @@ pub struct GroupSettings {
     /// [`Input::Followed`]: crate::Input::Followed
     #[serde(default)]
     pub follows: bool,
+    /// Its data have a copy on each of the two nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopySettings>,
 }
 
 /// `#@ retries 3/10m`: this many restarts on one node within a sliding window; the next failure moves the group.

@@ -7,6 +7,7 @@ use crate::message::NodeState;
 use crate::names::{Generation, GroupId, LinkName, NodeName};
 use crate::outside::{Lead, Power};
 use crate::pulse::Protocol;
+use crate::right::Arbiter;
 use crate::vote::Rule;
 use serde::{Deserialize, Serialize};
 
@@ -284,6 +285,9 @@ pub struct GroupStatus {
     /// Whether this node leads, where it follows a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<FollowStatus>,
+    /// Where its data have a copy on each node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<CopyStatus>,
     /// What failed of it here and is left so for maintenance.
     #[serde(default)]
     pub left_failed: Option<String>,
@@ -345,6 +349,26 @@ pub struct FollowStatus {
     pub lead: Lead,
     /// What it answered, with its address.
     pub said: String,
+}
+
+/// How the two copies of a group stand.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyStatus {
+    pub number: u64,
+    /// The node that may confirm writes alone.
+    pub right: Option<NodeName>,
+    pub arbiter: Arbiter,
+    /// The other node is heard, and has the same line.
+    pub agreed: bool,
+    /// Both have every confirmed write.
+    pub complete: bool,
+    pub behind_bytes: Option<u64>,
+    /// Why the writer here confirms nothing.
+    pub frozen: Option<String>,
+    /// Why this node cannot become the writer.
+    pub outdated: Option<String>,
+    /// What its script has failed with here.
+    pub trouble: Option<String>,
 }
 
 /// How far the warm services of a group are.

@@ -70,6 +70,9 @@ struct Contact {
     answered: Option<Moment>,
     /// Whom it counted out then.
     out: Option<Seat>,
+    /// The mark of a machine's book, if it keeps one.
+    #[serde(default)]
+    mark: Option<u32>,
     /// Since when it answers without a gap.
     steady_since: Option<Moment>,
     /// When the other node was last missed for long. A node that is cut off misses the witness too, which is not its fault.

@@ -106,7 +106,7 @@ impl Agreed {
 pub struct Seat(pub u8);
 
 impl Seat {
-    pub(crate) fn of(node: &NodeName, nodes: &[NodeName]) -> Seat {
+    pub fn of(node: &NodeName, nodes: &[NodeName]) -> Seat {
         Seat(nodes.iter().filter(|other| *other < node).fold(0, |seat, _| seat.saturating_add(1)))
     }
 
@@ -137,6 +137,7 @@ pub struct Vote {
     pub spares: Option<Seat>,
     /// Cut off from both other voices, the sender takes its addresses off within this time; 0: only when its lease ends.
     pub backs_ms: u32,
+    /// From a witness machine: the mark of its book.
     pub folder: Option<Newest>,
 }
 

@@ -2,7 +2,9 @@
 
 mod anew;
 mod attack;
+pub(crate) mod copies;
 mod disk;
+pub(crate) mod fence;
 mod machine;
 mod maintenance;
 pub(crate) mod rhythm;

@@ -2,6 +2,7 @@
 //! Not here: when anything happens (passing.rs).
 
 use crate::acting::Kept;
+use crate::acting::witness::Wish;
 use crate::brain::Brain;
 use crate::node::Waiting;
 use crate::world::World;
@@ -69,7 +70,11 @@ impl World {
             Output::Question(Question::Examine { node, span_ms }) => self.begin_examination(index, &node, span_ms),
             Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
             Output::Question(Question::Pulse { node, links }) => self.begin_pulse(index, &node, &links),
-            Output::Question(Question::Folder { create }) => self.ask_folder(index, create),
+            Output::Question(Question::Folder { create }) => self.ask_folder(index, Wish::Row(create)),
+            Output::Question(Question::Right { copy, number }) => self.ask_folder(index, Wish::Right(copy, number)),
+            Output::Question(Question::Fence { node, shoot }) => self.ask_fence(index, &node, shoot),
+            Output::Steer { group, steer } => self.steer(index, group, steer),
+            Output::RememberRights { records } => self.begin_keeping(index, Kept::Rights(records)),
             Output::Withhold { groups } => self.withhold(index, &groups),
             Output::RememberRule { agreed } => self.begin_keeping(index, Kept::Rule(agreed)),
             Output::Tell(Event::AssertionFailed { rule, what }) => {

@@ -17,6 +17,7 @@ impl World {
             // It could not be written any more.
             self.oracle.forgets(index, self.now);
         }
+        self.copies_forget(index, true);
         let node = &mut self.nodes[index];
         (node.keeping, node.unkept) = (0, false);
         (node.core, node.refuses_from) = (None, None);
@@ -36,6 +37,7 @@ impl World {
     pub fn power_cut(&mut self, index: usize, back_after: Option<u64>) {
         self.tell(|w| format!("{}: loses power", w.nodes[index].name));
         self.end_heart(index);
+        self.copies_forget(index, false);
         self.nodes[index].releasing_until = None;
         self.nodes[index].view.powered = false;
         self.nodes[index].resources.iter_mut().for_each(Resource::vanish);

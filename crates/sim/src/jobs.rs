@@ -29,6 +29,8 @@ impl World {
                 self.oracle.placed.remove(&group);
             }
             self.judge_start(index, group);
+            self.judge_fenced(index, group);
+            self.promote(index, group);
         }
         self.stops += u64::from(matches!(job.kind, JobKind::Stop | JobKind::Yield));
         if !self.nodes[index].hands_up {
@@ -178,6 +180,7 @@ impl World {
         node.releasing_until = None;
         node.keeping = 0;
         node.resources.iter_mut().for_each(|r| (r.job, r.told) = (None, None));
+        self.copies_forget(index, true);
         self.tell(|w| format!("{}: hands is killed", w.nodes[index].name));
         self.input(index, Input::HandsDown);
         self.hands_begin(index);

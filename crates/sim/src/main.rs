@@ -11,8 +11,8 @@ use systole_sim::hunt::{Hunt, News, hunt, line};
 use systole_sim::kept::KEPT;
 use systole_sim::scope::{Broken, Situation, explore};
 
-const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless]
-       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless]
+const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--data]
+       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--data]
        systole-sim kept
        systole-sim shrink --seed N
        systole-sim scopes [--stride N] [--jobs J]
@@ -40,11 +40,18 @@ fn main() -> ExitCode {
         _ => &[],
     };
     let is_flag = |o: &&str| {
-        matches!((command.as_str(), *o), ("run", "--verbose" | "--harmless") | ("hunt", "--all" | "--harmless"))
+        matches!(
+            (command.as_str(), *o),
+            ("run", "--verbose") | ("hunt", "--all") | ("run" | "hunt", "--harmless" | "--data")
+        )
     };
     let flagged = |flag: &str| options.iter().any(|o| o == flag);
     let (verbose, all) = (flagged("--verbose"), flagged("--all"));
-    let run = if flagged("--harmless") { systole_sim::run_harmless } else { systole_sim::run };
+    let run = match (flagged("--harmless"), flagged("--data")) {
+        (true, _) => systole_sim::run_harmless,
+        (_, true) => systole_sim::run_data,
+        _ => systole_sim::run,
+    };
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
     let mut values = std::collections::BTreeMap::new();
     for pair in options.chunks(2) {

@@ -1,8 +1,10 @@
 //! What goes wrong, and when: a seed chooses among the faults that it allows. The choice knows nothing of how it goes.
 //! Not here: what an act means (acting.rs).
 
+mod data;
 mod witness;
 
+pub use data::draw_data;
 pub use witness::draw_harmless;
 
 use crate::fault::Fault;

@@ -8,6 +8,7 @@ use crate::outside::View;
 use crate::parcel::Parcel;
 use crate::refused::Places;
 use std::collections::{BTreeMap, BTreeSet};
+use systole_core::right::Records;
 use systole_core::{Agreed, Generation, GroupId, Input, Lead, Message, Moment, NodeName, Pause, Sequence, Settings};
 use systole_wire::TextStream;
 
@@ -21,6 +22,7 @@ pub struct Disk {
     /// What is known of a maintenance, and the wall clock when that was written, in seconds.
     pub pause: Option<(Pause, u64)>,
     pub agreed: Option<Agreed>,
+    pub rights: Records,
 }
 
 /// How its disk misbehaves, as counts of active faults.

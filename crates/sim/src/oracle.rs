@@ -113,6 +113,18 @@ pub enum Invariant {
     W3,
     /// A group that follows a leader is started where that is, and goes with it.
     W4,
+    /// Who confirms a write has all writes that were ever confirmed. What a person has overridden is set aside.
+    D1,
+    /// Nothing is started while it runs on a machine that has a fence.
+    D2,
+}
+
+impl Invariant {
+    /// It says when and where a group should run, without knowing that it may have to wait for a right or a fence.
+    fn ignores_data(self) -> bool {
+        use Invariant::{L1, L7, L12, L13, S8, S10, W2, W3, W4};
+        matches!(self, L1 | L7 | L12 | L13 | S8 | S10 | W2 | W3 | W4)
+    }
 }
 
 /// A rule that was broken.
@@ -189,6 +201,8 @@ pub struct Oracle {
     answered: u64,
     /// Attacks that were compared with none.
     compared: u32,
+    /// There is a copy, or a fence.
+    data: bool,
     found: Option<Violation>,
 }
 
@@ -214,8 +228,13 @@ impl Oracle {
             statuses: 0,
             answered: 0,
             compared: 0,
+            data: false,
             found: None,
         }
+    }
+
+    pub(crate) fn of(self, plan: &crate::Plan) -> Oracle {
+        Oracle { data: plan.guards_data(), ..self }
     }
 
     /// The first broken rule, if there is one.
@@ -230,7 +249,9 @@ impl Oracle {
 
     /// Notes a broken rule; only the first one counts.
     pub(crate) fn break_rule(&mut self, invariant: Invariant, at: u64, what: String) {
-        self.found.get_or_insert(Violation { invariant, at, what });
+        if !(self.data && invariant.ignores_data()) {
+            self.found.get_or_insert(Violation { invariant, at, what });
+        }
     }
 
     /// The guard inside a core spoke: a violation by itself, whatever the truth is.

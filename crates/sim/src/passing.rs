@@ -1,6 +1,7 @@
 //! How time passes: from one happening to the next, the judge looking on after each.
 //! Not here: what is judged (oracle.rs).
 
+use crate::acting::fence::Shot;
 use crate::asking::Round;
 use crate::clock::{MS, SECOND};
 use crate::network::{Medium, Weather};
@@ -161,6 +162,8 @@ impl World {
             Happening::Ends { trouble, era } if self.era == era => self.trouble(trouble, false),
             Happening::Leads { group, to, choice } => self.chosen(group, to, choice),
             Happening::Page { node, hands_life } => self.ask_pages(node, hands_life),
+            Happening::Copies => self.tend_copies(),
+            Happening::Fence(shot) => self.end_shot(shot),
             Happening::Turn { id } => self.turn(id),
             Happening::Pings { node, life } => self.ping(node, life),
             Happening::Kept { node, hands_life, kept } => self.kept(node, hands_life, kept),
@@ -183,6 +186,7 @@ impl World {
         | Happening::Pulse { node, .. }
         | Happening::Looks { node, .. }
         | Happening::Page { node, .. }
+        | Happening::Fence(Shot { node, .. })
         | Happening::Released { node, .. }
         | Happening::Seen { node, .. }
         | Happening::SeenTo { node, .. }

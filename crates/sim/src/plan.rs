@@ -6,6 +6,7 @@ mod files;
 use crate::network::Medium;
 use crate::random::Random;
 use std::time::Duration;
+use systole_core::right::CopySettings;
 use systole_core::{
     Failback, GroupId, GroupSettings, LinkName, NodeName, Probing, Retries, Settings, Third, ThirdVoice, Timing,
 };
@@ -37,6 +38,10 @@ pub struct Plan {
     pub neighbours: bool,
     /// No firewall keeps the machines from answering ICMP echo.
     pub icmp: bool,
+    /// A fence loses its power together with its machine.
+    pub dark_boards: bool,
+    /// Each fence has passed its test within a day.
+    pub fence_tested: bool,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
     /// The longest silence of a week, in milliseconds, as hands tells it at each start; nothing where no day was observed.
@@ -64,6 +69,7 @@ impl Plan {
             pulse: true,
             deadping: timing.deadtime(),
             third: (names.len() == 3).then_some(Third { voice: ThirdVoice::Node, digest: 7 }),
+            fenced: Vec::new(),
             digest: 7,
         });
         Plan {
@@ -76,6 +82,8 @@ impl Plan {
             bound: false,
             neighbours: true,
             icmp: true,
+            dark_boards: false,
+            fence_tested: true,
             clock_errors: vec![0; names.len()],
             worst_gap_ms: None,
         }
@@ -158,7 +166,7 @@ impl Plan {
                 let kind = (
                     group.nodes.clone(),
                     group.interfaces.clone(),
-                    (group.probe, group.retries, group.once, group.follows),
+                    (group.probe, group.retries, group.once, group.follows, group.copy.map(|copy| copy.risk)),
                 );
                 let new = !kinds.contains(&kind);
                 if new {
@@ -189,6 +197,29 @@ impl Plan {
     pub fn unwitnessed(mut self) -> Plan {
         self.settings.iter_mut().for_each(|settings| settings.third = None);
         self
+    }
+
+    pub(crate) fn give_copy(&mut self, group: usize, risk: bool) {
+        for group in self.settings.iter_mut().filter_map(|settings| settings.groups.get_mut(group)) {
+            (group.copy, group.once) = (Some(CopySettings { id: group.id, risk }), true);
+            (group.warm, group.follows) = (false, false);
+        }
+    }
+
+    pub(crate) fn give_fences(&mut self, dark_boards: bool) {
+        self.settings.iter_mut().for_each(|settings| settings.fenced.clone_from(&settings.nodes));
+        self.dark_boards = dark_boards;
+    }
+
+    /// Can every node be switched off?
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.settings.first().is_some_and(|first| first.fenced.len() == self.count())
+    }
+
+    /// Is there a copy, or a fence?
+    pub(crate) fn guards_data(&self) -> bool {
+        let fences = self.settings.iter().any(|settings| !settings.fenced.is_empty());
+        fences || self.groups().iter().any(|group| group.copy.is_some())
     }
 
     /// Is a silent node ever taken over?
@@ -262,6 +293,7 @@ pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> 
             once: false,
             warm: false,
             follows: false,
+            copy: None,
         }
     };
     (0..count).map(group).collect()

@@ -3,7 +3,7 @@
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{Fault, Injected};
-use crate::misfortune::{draw, draw_harmless};
+use crate::misfortune::{draw, draw_data, draw_harmless};
 use crate::oracle::{Invariant, Violation, endings};
 use crate::script::{Ending, Script};
 use crate::tape::Tape;
@@ -53,6 +53,29 @@ pub fn run_harmless(seed: u64, told: bool) -> Report {
         world.look()
     };
     Report { seed, ..play_in(World::new(boot.plan.clone(), boot.dice, told), story).0 }
+}
+
+/// Runs a seed of a pair with copies or fences. When all is mended, every group runs and every copy is complete.
+pub fn run_data(seed: u64, told: bool) -> Report {
+    let script = draw_data(seed);
+    let story = |world: &mut World| {
+        live(world, &script)?;
+        world.mend();
+        world.run(LEFTOVERS + 40 * SECOND)?;
+        end_of_peace(world)?;
+        // The node with the right may have forgotten it.
+        if world.data.iter().any(|data| data.excused || data.forgot != [false; 2]) {
+            world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
+            if world.with_copies().into_iter().any(|group| world.nodes.iter().all(|node| !node.resources[group].holds))
+            {
+                world.ask(0, Ask::AcceptLoss);
+            }
+        }
+        converge(world)?;
+        world.run(5 * SECOND)?;
+        world.demand_complete()
+    };
+    Report { seed, ..play_in(World::new(script.plan.clone(), script.dice, told), story).0 }
 }
 
 /// Plays a script; `told` keeps the story.

@@ -5,6 +5,7 @@ mod happening;
 
 pub(crate) use happening::Happening;
 
+use crate::acting::copies::Data;
 use crate::acting::witness::Witnessing;
 use crate::acting::{Answers, rhythm::Rhythm};
 use crate::agents::Resource;
@@ -105,6 +106,8 @@ pub struct World {
     /// The number of active faults that keep the router from answering.
     pub(crate) router_down: u32,
     pub(crate) witness: Witnessing,
+    /// A group each.
+    pub(crate) data: Vec<Data>,
     asks: u64,
 }
 
@@ -112,7 +115,7 @@ impl World {
     /// All machines are off. The dice are those of wires, agents and whatever else takes its time by chance.
     pub fn new(plan: Plan, dice: u64, told: bool) -> World {
         let count = plan.count();
-        let oracle = Oracle::new(count, plan.groups().len(), plan.timing());
+        let oracle = Oracle::new(count, plan.groups().len(), plan.timing()).of(&plan);
         let mut world = World {
             now: 0,
             nodes: Vec::new(),
@@ -158,13 +161,12 @@ impl World {
             cut_off: 0,
             router_down: 0,
             witness: Witnessing::of(&plan),
+            data: vec![Data::default(); plan.groups().len()],
             asks: 0,
             plan,
         };
-        for index in 0..count {
-            let node = world.machine(index);
-            world.nodes.push(node);
-        }
+        world.nodes = (0..count).map(|index| world.machine(index)).collect();
+        world.begin_copies();
         world
     }
 
@@ -256,7 +258,8 @@ impl World {
         let drawn = (Random::new(node.clock.shows(now).0).number() >> 32) as u32;
         let chance = if self.lives_alike { 0 } else { drawn };
         let agreed = kept.agreed.unwrap_or(if kept.peers.is_empty() { Agreed::UNKNOWN } else { Agreed::default() });
-        let identity = Identity { uuid, generation: Generation(kept.generation), chance, known, unstopped, agreed };
+        let (generation, rights) = (Generation(kept.generation), kept.rights.clone());
+        let identity = Identity { uuid, generation, chance, known, unstopped, agreed, rights };
         if let Some(tape) = &mut self.tape {
             tape.boots(index, &node.settings, &identity, node.clock.shows(now));
         }

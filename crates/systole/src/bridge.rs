@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use systole_config::{Configuration, LogTarget, Protection};
 use systole_core::observer::Periods;
 use systole_core::record::Entry;
+use systole_core::right::{Record, Steer};
 use systole_core::{
     Agreed, Answer, AskId, Body, Condition, Creation, Decision, Event, Generation, GroupId, Input, Job, LinkName,
     Message, NodeName, Observed, Pause, Sequence, Uuid,
@@ -45,6 +46,16 @@ pub enum ToHands {
     /// Ask the folder of `#@ witness`; `Reply::Folder` comes back.
     Folder {
         create: Option<Creation>,
+    },
+    /// Ask that folder for the right of a copy; `Reply::Right` comes back.
+    Right {
+        copy: GroupId,
+        number: u64,
+    },
+    /// Ask the devices of `#@ fence`; `Reply::Fenced` comes back.
+    Fence {
+        node: NodeName,
+        shoot: bool,
     },
     /// A fact for logs and history; `at_ms` is wall-clock milliseconds since 1970.
     Tell {
@@ -90,6 +101,8 @@ pub enum ToHands {
     },
     /// Keep it on disk (`rule` in the state directory); [`Input::RuleWritten`] comes back.
     RememberRule(Agreed),
+    /// Keep them on disk (`rights` in the state directory); [`Input::RightsWritten`] comes back.
+    RememberRights(Vec<(GroupId, Record)>),
     /// Keep them for the next daemon (`periods` in the run directory).
     RememberPeriods(Periods),
     /// Should heart die without a word: what to say in its name once everything is released. Each replaces the one
@@ -143,6 +156,11 @@ pub enum Errand {
     /// The addresses of these groups are off, while the rest of them runs on. Those that were named before come back.
     Withhold {
         groups: Vec<GroupId>,
+    },
+    /// Make this of the copy of a group; [`Input::Sighted`] comes back at each change.
+    Steer {
+        group: GroupId,
+        steer: Steer,
     },
     /// Ask the wire within the given time which machines have the addresses of a group; `Reply::Probed` comes
     /// back.

@@ -70,6 +70,7 @@ fn group() -> GroupStatus {
         blocked_on: Vec::new(),
         warm: None,
         follows: None,
+        copy: None,
         left_failed: None,
         unfit: Vec::new(),
         starting: Vec::new(),

@@ -9,6 +9,7 @@ mod keep;
 mod load;
 pub mod pauses;
 pub mod peers;
+pub mod rights;
 pub mod rule;
 pub mod silences;
 

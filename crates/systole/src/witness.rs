@@ -1,6 +1,7 @@
-//! A witness machine: one thread that answers the beats of one pair, or of a thousand. It keeps nothing on disk.
+//! A witness machine: one thread that answers the beats of one pair, or of a thousand. On disk it keeps only the lines of copies.
 //! Here is its loop. Not here: how it votes (core), whose frame that is (pairs.rs), its files (duties.rs).
 
+mod book;
 pub mod duties;
 mod pairs;
 
@@ -48,7 +49,8 @@ async fn live(paths: &Paths) -> Result<(), String> {
     let _hung_up = listen(SignalKind::hangup())?;
     let _lock = crate::machine::running::lock(&paths.run_dir)?;
     let control = socket::bind(&paths.control(), socket::READERS).await.map_err(|error| error.to_string())?;
-    let (pairs, mut duties, mut ports) = (Shared::default(), Duties::below(paths.config()), BTreeSet::new());
+    let (pairs, mut duties, mut ports) =
+        (Rc::new(RefCell::new(Pairs::keeping_in(&paths.state_dir))), Duties::below(paths.config()), BTreeSet::new());
     pairs.borrow_mut().change(duties.changes());
     open(&pairs, &mut ports)?;
     spawn_local(tell(control, Rc::clone(&pairs)));

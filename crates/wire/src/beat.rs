@@ -1,20 +1,22 @@
 //! How a Systole node's part of the beat is spelled: the text field `sy` of `status`.
 //! Not here: what claims mean (systole-core), the field's place in the frame (message).
 //!
-//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [v=VOTE] [h=NODE/GEN/SEQ]...
+//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [v=VOTE] [c=COPY]... [h=NODE/GEN/SEQ]...
 //! [g=ID/STATE/EPOCH/FITNESS[/TO]]...`, words separated by one blank; VERSION decimal, all other numbers lower-case hex without padding, digest and group of eight
 //! digits. WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte. Short, because a serial line at 19200
 //! baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer; version 3 adds `b`, the milliseconds within which the sender is back, and `w`, how
 //! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by;
-//! version 5 adds `v` (beat/vote.rs).
+//! version 5 adds `v` (beat/vote.rs), version 6 `c` (beat/copy.rs).
 //! The lowest version that has words for all is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
 //! versions known here anything unexpected refuses the frame.
 
+mod copy;
 mod vote;
 
 use crate::reject::Reject;
 use systole_core::beat::{
-    BEAT_VERSION, BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, NAMED_MAX, WHY_MAX,
+    BEAT_VERSION, BEAT_WITH_COPIES, BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, NAMED_MAX,
+    WHY_MAX,
 };
 use systole_core::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, Hears, NodeName, Outlook, Pause, Seen, Sequence, Waits,
@@ -79,6 +81,7 @@ pub(crate) fn encode(beat: &Beat) -> String {
         push_pause(&mut out, pause);
     }
     beat.vote.iter().for_each(|word| vote::push(&mut out, word));
+    beat.copies.iter().for_each(|word| copy::push(&mut out, word));
     for hears in &beat.hears {
         out.extend([" h=", hears.node.as_str(), "/"]);
         push_hex(&mut out, hears.generation.0);
@@ -185,7 +188,7 @@ fn parse(text: &str) -> Option<Beat> {
     let mut stalled = None;
     let (mut leaving, mut vote) = (None, None);
     let (mut pings, mut back_within_ms, mut outlook, mut maintenance) = (None, None, None, None);
-    let (mut hears, mut claims, mut waits) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut hears, mut claims, mut waits, mut copies) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for word in words {
         let (name, Some(value)) = cut(word, b'=') else { return None };
         match name {
@@ -198,9 +201,12 @@ fn parse(text: &str) -> Option<Beat> {
             "o" if version >= BEAT_WITH_OUTLOOK => once(&mut outlook, parse_outlook(value, version)?)?,
             "m" if version >= BEAT_WITH_OUTLOOK => once(&mut maintenance, parse_pause(value, version)?)?,
             "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
+            "c" if version >= BEAT_WITH_COPIES && copies.len() < CLAIMS_MAX => {
+                copies.push(copy::parse(value, version)?)
+            }
             "h" if hears.len() < HEARS_MAX => hears.push(parse_hears(value, version)?),
             "g" if claims.len() < CLAIMS_MAX => claims.push(parse_claim(value, version)?),
-            "h" | "g" | "w" => return None,
+            "h" | "g" | "w" | "c" => return None,
             _ if version > BEAT_VERSION && is_word(name) => {}
             _ => return None,
         }
@@ -209,6 +215,7 @@ fn parse(text: &str) -> Option<Beat> {
     let awaited = waits.iter().map(|w: &Waits| &w.node);
     let groups = claims.iter().map(|c: &Claim| &c.group);
     (all_different(nodes) && all_different(awaited) && all_different(groups)).then_some(())?;
+    all_different(copies.iter().map(|word| word.copy)).then_some(())?;
     let (stalled_ms, leaving) = (stalled.unwrap_or(0), leaving.unwrap_or(false));
     Some(Beat {
         version,
@@ -221,6 +228,7 @@ fn parse(text: &str) -> Option<Beat> {
         outlook,
         maintenance,
         vote,
+        copies,
         hears,
         claims,
     })

@@ -1,6 +1,7 @@
 //! One input out of bytes, with names, lives, numbers and claims that often fit and sometimes do not.
 //! Not here: when it comes (the driver).
 
+use super::copies;
 use super::scene::{KEYS, LINKS, LIVES, NAMES, PINGS, name, uuid};
 use super::watch::Watch;
 use arbitrary::{Result, Unstructured};
@@ -20,7 +21,8 @@ const HOLDS: [Hold; 4] = [Hold::None, Hold::Local, Hold::Foreign, Hold::All];
 
 /// The next thing that happens.
 pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Result<Input> {
-    Ok(match bytes.int_in_range(0..=15)? {
+    Ok(match bytes.int_in_range(0..=17)? {
+        16 | 17 => copies::input(bytes, watch)?,
         0..=7 => Input::Heard { link: link(bytes)?, message: message(bytes, cluster, watch)? },
         8 => Input::LinkChanged { link: link(bytes)?, open: bytes.arbitrary()?, why: info(bytes)? },
         9 => Input::CarrierChanged { interface: link(bytes)?.0.as_ref().to_owned(), carrier: bytes.arbitrary()? },
@@ -126,7 +128,9 @@ fn job_done(bytes: Bytes<'_, '_>, watch: &Watch) -> Result<Input> {
 fn ask(bytes: Bytes<'_, '_>) -> Result<Ask> {
     let which = *bytes.choose(&[Which::All, Which::Local, Which::Foreign, Which::Failback])?;
     let key = || KEYS.iter().chain(&["web"]).map(|key| (*key).to_owned()).collect::<Vec<_>>();
-    Ok(match bytes.int_in_range(0..=9)? {
+    Ok(match bytes.int_in_range(0..=11)? {
+        10 => Ask::AcceptLoss,
+        11 => Ask::Outdate { group: bytes.choose(&key())?.clone() },
         8 => Ask::Maintain {
             groups: if bytes.ratio(1, 2)? { Vec::new() } else { vec![bytes.choose(&key())?.clone()] },
             for_ms: *bytes.choose(&[None, Some(0), Some(5000), Some(u64::MAX)])?,
@@ -271,6 +275,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         outlook: if bytes.ratio(3, 4)? { None } else { Some(outlook(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
+        copies: copies::words(bytes)?,
         hears,
         claims,
     })

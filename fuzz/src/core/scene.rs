@@ -1,9 +1,11 @@
 //! The clusters that are tried: two to four nodes, up to three groups, all ways of failback, times from tight to slow.
 //! Not here: what happens to them.
 
+use super::copies::record;
 use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use systole_core::right::CopySettings;
 use systole_core::vote::{Agreed, Third, ThirdVoice};
 use systole_core::{
     Cluster, Condition, Failback, Generation, GroupId, GroupSettings, Identity, Input, LinkName, Moment, NodeName,
@@ -54,8 +56,10 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
     };
     let third = voice.map(|voice| Third { voice, digest: 7 });
     let agreed = Agreed { number: bytes.int_in_range(0..=4)?, ..Agreed::default() };
-    let settings = Settings { third, ..settings(nodes, times, failback, groups, pings) };
-    let identity = Identity { uuid: uuid(0), generation, chance: 0, known, unstopped, agreed };
+    let fenced = if bytes.ratio(1, 4)? { nodes.clone() } else { Vec::new() };
+    let rights = if bytes.ratio(1, 2)? { [(GroupId::of_key(KEYS[0]), record(bytes)?)].into() } else { BTreeMap::new() };
+    let settings = Settings { third, fenced, ..settings(nodes, times, failback, groups, pings) };
+    let identity = Identity { uuid: uuid(0), generation, chance: 0, known, unstopped, agreed, rights };
     Ok((Cluster::new(settings, identity, BORN), times[0]))
 }
 
@@ -65,6 +69,8 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
     let interfaces = if bytes.ratio(1, 2)? { vec![LINKS[0].to_owned()] } else { Vec::new() };
     let probe = *bytes.choose(&[Probing::On, Probing::Warn, Probing::Off])?;
     let follows = bytes.ratio(1, 8)?;
+    let copy = CopySettings { id: GroupId::of_key(key), risk: bytes.ratio(1, 4)? };
+    let copy = (nodes.len() == 2 && !follows && bytes.ratio(1, 3)?).then_some(copy);
     Ok(GroupSettings {
         id: GroupId::of_key(key),
         key: key.to_owned(),
@@ -75,6 +81,7 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
         once: false,
         warm: false,
         follows,
+        copy,
     })
 }
 
@@ -98,6 +105,7 @@ fn settings(
         pulse: true,
         deadping: deadtime,
         third: None,
+        fenced: Vec::new(),
         digest: 0x1234_5678,
     }
 }
@@ -116,11 +124,12 @@ pub fn running() -> Cluster {
         once: false,
         warm: false,
         follows: false,
+        copy: None,
     };
     let groups = vec![group(KEYS[0]), group(KEYS[1])];
     let settings = settings(nodes, [200, 500, 1_000, 5_000], Failback::On, groups, 1);
-    let (known, unstopped, agreed) = Default::default();
-    let identity = Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known, unstopped, agreed };
+    let (known, unstopped, agreed, rights) = Default::default();
+    let identity = Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known, unstopped, agreed, rights };
     let mut node = Cluster::new(settings, identity, BORN);
     node.handle(BORN, Input::HandsUp { found: ids.map(|id| (id, Condition::Stopped)).to_vec() });
     while !matches!(node.poll(), Output::SleepUntil(_)) {}

@@ -5,6 +5,7 @@ use super::scene::NAMES;
 use crate::frames::keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
+use systole_core::right::Record;
 use systole_core::{AskId, Cluster, Generation, GroupId, Input, Job, JobId, JobKind, Message, Output, Sequence};
 use systole_wire::{Keys, Method, Stamp, decode_datagram, encode_net, message};
 
@@ -21,6 +22,8 @@ pub struct Watch {
     /// The last number that each node was made to say.
     pub heard: [u64; NAMES.len()],
     pub ended: bool,
+    /// What the core wants on disk.
+    pub records: Vec<(GroupId, Record)>,
     hands: bool,
     last_job: Option<JobId>,
     said: BTreeMap<(Generation, Sequence), Message>,
@@ -58,7 +61,9 @@ impl Watch {
                 let busy = self.jobs.values().any(|job| job.kind == JobKind::Start);
                 assert!(!busy, "ends while something starts: {:?}", self.jobs);
             }
+            Output::RememberRights { records } => self.records = records,
             Output::Question(_)
+            | Output::Steer { .. }
             | Output::Tell(_)
             | Output::RememberPause { .. }
             | Output::RememberPeer { .. }

@@ -139,7 +139,8 @@ fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Re
         "stop" => watching.stop = Some(watching::time(value)?),
         "retries" => *retries = Some(watching::retries(value)?),
         "check" => watching.check = Some(watching::check(value)?),
-        "warm" => watching.warm = Some(watching::warm(value)?),
+        "warm" => watching.warm = Some(watching::yes_or_no(value)?),
+        "alone" => watching.alone = Some(watching::yes_or_no(value)?),
         "expect" => watching.expect = Some(watching::expect(value)?),
         _ => watching.stop_fail = Some(watching::stop_fail(value)?),
     }

@@ -171,6 +171,12 @@ pub const EXTENSIONS: &[Extension] = &[
     free(Place::Resource, "stop-fail", "#@ apache2: stop-fail=block", "as in ha.cf"),
     free(Place::Resource, "warm", "#@ apache2: warm=yes", "it runs on every node; addresses and mail always move"),
     free(
+        Place::Resource,
+        "alone",
+        "#@ drbd: alone=yes",
+        "without witness and fence this copy goes on alone when the other node is silent; a split then loses confirmed writes",
+    ),
+    free(
         Place::Authkeys,
         "accept",
         "#@ accept 1",

@@ -121,8 +121,8 @@ impl Parser<'_> {
         }
     }
 
-    /// Programs that belong to Heartbeat: `ipfail`, for ping nodes, is a part of the daemon here; `dopd`, for DRBD, has nobody to
-    /// speak to. True when the line was about one of them, and is done.
+    /// Programs that belong to Heartbeat: `ipfail`, for ping nodes, is a part of the daemon here; so is `dopd`, for
+    /// DRBD. True when the line was about one of them, and is done.
     pub(super) fn helper(&mut self, directive: &Directive, word: &Word, values: &[Word]) -> bool {
         let program = match directive.name {
             "respawn" => values.get(1).and_then(|path| path.text.rsplit('/').next()),
@@ -137,9 +137,10 @@ impl Parser<'_> {
             self.found.push(diagnostic.label("read and ignored"));
         }
         if program == Some("dopd") {
-            let message = "`dopd` works beside Heartbeat alone: without it DRBD may take old data for the newest";
-            let diagnostic = self.page.at(Severity::Warning, "no-effect", &word.span, message);
-            self.found.push(diagnostic.label("give DRBD another `fence-peer` handler, then take this line out"));
+            self.file.dopd = true;
+            let message = "`dopd` is not started: the daemon outdates the other side of `drbddisk` itself";
+            let diagnostic = self.page.at(Severity::Note, "no-effect", &word.span, message);
+            self.found.push(diagnostic.label("the `fence-peer` handler of DRBD must be: systole outdate-peer"));
             return true;
         }
         is_ipfail

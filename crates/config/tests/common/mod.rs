@@ -63,6 +63,8 @@ pub fn machine(uname: &str) -> Surroundings {
         ttys: vec!["/dev/ttyS0".into(), "/dev/ttyS1".into()],
         catalogue: Catalogue {
             resource_d: [("Filesystem".to_owned(), "/etc/ha.d/resource.d/Filesystem".into())].into(),
+            shipped: std::collections::BTreeMap::new(),
+            copies: std::collections::BTreeSet::new(),
             lsb: [init("apache2"), init("postfix"), init("floatip")].into(),
             deaf: ["/etc/init.d/floatip".into()].into(),
             units: ["apache2.service".to_owned(), "postfix.service".to_owned(), "openvpn@.service".to_owned()].into(),

@@ -73,7 +73,7 @@ fn faults_and_their_places() {
         ("ping_group dracofeu 192.168.1.1", &["error ping-is-node ha.cf:1:12"]),
         ("ping gw\nping_group gw 192.168.1.1", &["warning ping-twice ha.cf:2:12"]),
         ("respawn hacluster /usr/lib/heartbeat/ipfail", &["note no-effect ha.cf:1:1"]),
-        ("respawn hacluster /usr/lib/heartbeat/dopd", &["warning no-effect ha.cf:1:1"]),
+        ("respawn hacluster /usr/lib/heartbeat/dopd", &["note no-effect ha.cf:1:1"]),
         ("respawn hacluster /usr/local/bin/helper", &["warning not-supported ha.cf:1:1"]),
         ("apiauth ipfail gid=haclient uid=hacluster", &["note no-effect ha.cf:1:1"]),
         ("conn_logd_time ten", &["error bad-time ha.cf:1:16"]),

@@ -7,6 +7,7 @@ mod bounds;
 // fuzz/ has its machines from there too.
 #[path = "../common/mod.rs"]
 mod common;
+mod copies;
 mod directives;
 mod haresources;
 mod mending;

@@ -3,6 +3,7 @@
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
+use crate::copies::Replica;
 use crate::decision::{Decision, Silent};
 use crate::group::Step;
 use crate::group::safety::SafeToTake;
@@ -22,6 +23,7 @@ impl Cluster {
         for peer in self.peers.values_mut() {
             peer.life.forget_disk();
         }
+        self.write_records();
         for index in 0..self.groups.len() {
             let id = self.groups[index].settings.id;
             // A group that could not be looked at may have anything running.
@@ -43,8 +45,10 @@ impl Cluster {
         self.life.hands.up = false;
         self.media.outside.forget();
         self.voices.lose_hands();
+        self.peers.values_mut().for_each(|peer| peer.fencing.lose_hands());
         for group in &mut self.groups {
             group.job = None;
+            group.copy.iter_mut().for_each(Replica::lose_hands);
             group.warm.forget();
             group.following = Default::default();
             group.wire.lose_round();

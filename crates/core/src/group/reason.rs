@@ -24,6 +24,8 @@ pub(crate) enum Move {
     Lapsed,
     /// No other voice has answered this node for a lease.
     Outvoted,
+    /// The other node has the right to its data.
+    Outdated,
     /// Another node holds it too and has the better claim.
     Conflict,
     /// It failed here once too often; how.
@@ -38,7 +40,7 @@ impl Move {
 
     /// Another node has its addresses, or may have.
     pub(crate) fn is_loss(&self) -> bool {
-        matches!(self, Move::Lapsed | Move::Outvoted | Move::Conflict)
+        matches!(self, Move::Lapsed | Move::Outvoted | Move::Outdated | Move::Conflict)
     }
 
     pub(crate) fn sentence(&self, to: Option<&NodeName>) -> String {
@@ -55,6 +57,7 @@ impl Move {
             Move::Leaving => format!("this node is shutting down{to}"),
             Move::Lapsed => format!("this node did not run, and its address has expired{to}"),
             Move::Outvoted => "no other voice answers this node, so another one may take over".to_owned(),
+            Move::Outdated => "the other node has the right to go on alone with its data".to_owned(),
             Move::Conflict => format!("held twice after a split, the other side has the better claim{to}"),
             Move::Failed(why) if to.is_empty() => format!("{why}; no other node can take it, so it stops here"),
             Move::Failed(why) => format!("{why}{to}"),

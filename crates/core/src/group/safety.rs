@@ -103,6 +103,18 @@ impl<'a> Case<'a> {
 /// # Errors
 /// The first doubt found, in the order of names.
 pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
+    let safe = examine_nodes(cluster, index)?;
+    // Data come last, so that no right is asked for and no machine is shot where anything else speaks against the start.
+    match (&safe.ground, cluster.groups[index].copy.is_some()) {
+        (_, true) => cluster.right_to_start(index)?,
+        (Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. }, _) => cluster.is_fenced(silent)?,
+        (Ground::Unread { node, .. }, _) => cluster.is_fenced(node)?,
+        _ => {}
+    }
+    Ok(safe)
+}
+
+fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
     let case = Case::of(cluster, index, cluster.groups[index].wished_at());
     if let Some(ground) = case.released_past_a_silent_node() {
         return case.leased(ground, None);

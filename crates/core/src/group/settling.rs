@@ -62,7 +62,7 @@ impl Cluster {
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
             None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
-            None if group.is_free() && self.is_half_deaf() => Fitness::Unable,
+            None if self.is_outdated(index) || group.is_free() && self.is_half_deaf() => Fitness::Unable,
             None => Fitness::Fit,
         }
     }
@@ -134,7 +134,8 @@ impl Cluster {
         let (decision, rival) = {
             let group = &self.groups[index];
             let old = self.old_peer().map(|_| self.keep_old(index));
-            (old.unwrap_or_else(|| placement::keep(group, fitness, self)), placement::rival(group, self))
+            let overruled = self.is_overruled(index).then_some(Keep::Go { reason: Move::Outdated, to: None });
+            (overruled.or(old).unwrap_or_else(|| placement::keep(group, fitness, self)), placement::rival(group, self))
         };
         self.note_rival(index, rival, &decision);
         self.note_sleeper(index);
@@ -277,7 +278,7 @@ impl Cluster {
     /// Why a group that this node would take as the last resort stays down; nothing while somebody may still take
     /// it, or while that passes by itself.
     fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
-        let awaits = self.groups[index].awaits_lead();
+        let awaits = self.groups[index].awaits_lead().or_else(|| self.why_outdated(index));
         let own = match fitness {
             Fitness::NoCarrier => {
                 self.groups[index].lacks.as_deref().unwrap_or("no carrier on the interface of its address here")

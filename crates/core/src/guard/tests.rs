@@ -36,6 +36,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
             once: false,
             warm: false,
             follows: false,
+            copy: None,
         }],
         pings: vec![],
         outside: false,
@@ -43,6 +44,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         deadping: ms(10_000),
         digest: 7,
         third: None,
+        fenced: Vec::new(),
     };
     let mut guard = Guard::new(&settings, known);
     guard.note(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Stopped)] });

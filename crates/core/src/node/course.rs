@@ -33,7 +33,8 @@ impl Cluster {
         let busy = |g: &Group| waiting(g.here()) || !Cluster::is_cold(g);
         let (left, others): (Vec<&Group>, Vec<&Group>) =
             self.groups.iter().filter(|g| busy(g)).partition(|g| self.is_maintained(g.settings.id));
-        if !self.life.is_leaving() || self.life.has_ended() || !others.is_empty() || self.is_promising() {
+        let waits = || !others.is_empty() || self.is_promising() || left.is_empty() && self.is_handing_over();
+        if !self.life.is_leaving() || self.life.has_ended() || waits() {
             return;
         }
         if !left.is_empty() {

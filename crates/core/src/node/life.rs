@@ -3,6 +3,7 @@
 
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, NodeName, Sequence, Uuid};
+use crate::right::Records;
 use crate::time::Moment;
 use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,8 @@ pub struct Identity {
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
     #[serde(default)]
     pub agreed: Agreed,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rights: Records,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -36,6 +39,9 @@ pub(crate) struct OwnLife {
     /// wrote that down.
     pub(crate) outlived: bool,
     pub(crate) course: Course,
+    /// When it was asked to leave.
+    #[serde(default)]
+    pub(crate) leaves_since: Moment,
     pub(crate) hands: Hands,
 }
 
@@ -63,7 +69,7 @@ pub(crate) struct Hands {
 impl OwnLife {
     pub(crate) fn starting(identity: Identity, now: Moment) -> OwnLife {
         let (state, course) = (NodeState::Up, Course::Staying);
-        OwnLife { identity, started: now, state, outlived: false, course, hands: Hands::default() }
+        OwnLife { identity, started: now, state, outlived: false, course, leaves_since: now, hands: Hands::default() }
     }
 
     pub(crate) fn is_leaving(&self) -> bool {

@@ -3,6 +3,7 @@
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
+use crate::copies::Leave;
 use crate::group::Order;
 use crate::group::placement;
 use crate::heartbeat::operator as heartbeat;
@@ -28,7 +29,7 @@ impl Cluster {
             Ask::Status => Some(Answer::Status(Box::new(report::status(self)))),
             Ask::Shutdown => {
                 if !self.life.is_leaving() {
-                    self.life.course = Course::Leaving;
+                    (self.life.course, self.life.leaves_since) = (Course::Leaving, self.clock.now);
                     self.tell(Event::ShutdownBegun);
                 }
                 Some(Answer::Done { said: "shutting down; the groups are released first".into() })
@@ -45,22 +46,30 @@ impl Cluster {
                 }
             }
             Ask::Takeover { which } => self.take_over(id, which),
-            Ask::TakeoverNow => {
-                let answer = self.take_over(id, Which::All);
-                // A refused command has no effect later.
-                if answer.is_none() {
-                    self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == Presence::NeverHeard);
-                }
-                if !matches!(answer, Some(Answer::Refused { .. })) {
-                    self.vouch();
-                }
-                answer
-            }
+            Ask::TakeoverNow => self.take_over_now(id, Leave::Off),
+            Ask::AcceptLoss => self.take_over_now(id, Leave::Loss),
+            Ask::Outdate { group } => self.asked_to_outdate(id, &group),
             Ask::Move { group, node } => order_move(self, id, &group, node),
         };
         if let Some(answer) = answer {
             self.outbox.push(Output::Answer { id, answer });
         }
+    }
+
+    fn take_over_now(&mut self, id: AskId, leave: Leave) -> Option<Answer> {
+        self.give_leave(Some(leave));
+        let answer = self.take_over(id, Which::All);
+        // A refused command has no effect later.
+        if answer.is_none() {
+            self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == Presence::NeverHeard);
+        }
+        if matches!(answer, Some(Answer::Refused { .. })) {
+            self.give_leave(None);
+        } else {
+            self.vouch();
+            self.vouch_off();
+        }
+        answer
     }
 
     fn take_over(&mut self, id: AskId, which: Which) -> Option<Answer> {
@@ -263,7 +272,10 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<Answer> {
         let lost = || cluster.peers.values().any(|peer| cluster.hides_from_all(peer, of(index)));
         let why = match cluster.obstacle(*index) {
             Some(obstacle) => unable::unfit(of(index), obstacle),
-            None => of(index).awaits_lead().or_else(|| lost().then(|| unable::nobody_answers(me)))?,
+            None => {
+                let awaits = of(index).awaits_lead().or_else(|| cluster.why_outdated(*index));
+                awaits.or_else(|| lost().then(|| unable::nobody_answers(me)))?
+            }
         };
         Some(Answer::Refused { why: format!("{} cannot run on {me}: {why}", of(index).settings.key) })
     })

@@ -5,7 +5,7 @@ use crate::beat::ClaimState;
 use crate::cluster::Cluster;
 use crate::command::Command::ShowStatus;
 use crate::group::Order;
-use crate::group::safety::Doubt;
+use crate::group::safety::{self, Doubt};
 use crate::heartbeat::operator as heartbeat;
 use crate::input::Answer;
 use crate::node::asks::{PATIENCE, Pending, Wanted};
@@ -133,11 +133,19 @@ fn here(cluster: &Cluster, index: usize) -> Progress {
             Progress::Failed(group.account.refusal.clone().unwrap_or_else(|| "another machine has its address".into()))
         }
         (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => Progress::Failed(doubt.to_string()),
+        (_, ClaimState::Want) if let Some(doubt) = data_refused(cluster, index) => Progress::Failed(doubt.to_string()),
+        _ if let Some(why) = cluster.why_outdated(index) => Progress::Failed(why),
         _ if cluster.old_peer().is_some() && !heartbeat::may_come(cluster, index) => {
             Progress::Failed("the other node did not give it (see its log); nothing has changed".into())
         }
         _ => Progress::Waiting,
     }
+}
+
+/// Neither the right nor a fence comes by waiting a moment.
+fn data_refused(cluster: &Cluster, index: usize) -> Option<Doubt> {
+    let lasts = |doubt: &Doubt| matches!(doubt, Doubt::NoRight { .. } | Doubt::Unfenced { .. }) && !doubt.is_passing();
+    safety::examine(cluster, index).err().filter(lasts)
 }
 
 fn said(cluster: &Cluster, ask: &Pending) -> String {

@@ -144,6 +144,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         blocked_on: cluster.peers.values().filter(|p| p.is_blocked(id)).map(|p| p.name.clone()).collect(),
         warm: cluster.warm_status(index),
         follows: group.follow_status(),
+        copy: cluster.copy_status(index),
         left_failed: group.hold().and_then(|hold| hold.ailing.as_ref()).map(|ailing| ailing.why.clone()),
     })
 }

@@ -1,9 +1,10 @@
 //! What this node says and when: beats on time, at once after a change, faster while somebody must answer.
 //! Not here: bytes and media.
 
+use crate::beat::{BEAT_WITH_COPIES, Beat, ClaimState, Hears};
 use crate::beat::{BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS};
-use crate::beat::{Beat, ClaimState, Hears};
 use crate::cluster::Cluster;
+use crate::copies::Replica;
 use crate::input::Input;
 use crate::message::{Body, Message};
 use crate::names::{GroupId, NodeName, Sequence};
@@ -47,7 +48,7 @@ impl Cluster {
     }
 
     fn has_to_speak(&mut self) -> bool {
-        let hurry_at = self.hurry_at().into_iter().chain(self.ask_voices_at()).min();
+        let hurry_at = self.hurry_at().into_iter().chain(self.ask_voices_at()).chain(self.ask_right_at()).min();
         self.voice.has_to_speak(self.keepalive(), hurry_at, &self.clock)
     }
 
@@ -88,7 +89,9 @@ impl Cluster {
         };
         let (pings, back_within_ms, waits) = (self.pings.count(), self.back_within_ms(), self.waits());
         let (outlook, maintenance, vote) = (self.outlook(), self.pause(), self.voices.word());
+        let copies: Vec<_> = self.replicas().map(Replica::word).collect();
         let version = match pings {
+            _ if !copies.is_empty() => BEAT_WITH_COPIES,
             _ if vote.is_some() => BEAT_WITH_VOTE,
             _ if outlook.is_some() || maintenance.is_some() => BEAT_WITH_OUTLOOK,
             _ if back_within_ms.is_some() || !waits.is_empty() => BEAT_WITH_RESTART,
@@ -103,6 +106,7 @@ impl Cluster {
             outlook,
             maintenance,
             vote,
+            copies,
             configuration: self.settings.digest,
             stalled_ms: ms32(self.clock.stalls.lately(self.clock.now)),
             leaving: self.life.is_leaving(),

@@ -32,9 +32,13 @@ impl Cluster {
         if let Some(hears) = beat.hears.iter().find(|hears| hears.node == self.settings.me) {
             self.outlive(hears);
         }
+        let mark = beat.vote.and_then(|word| word.folder).map(|book| book.mark);
+        // A line is true for ever, however old the word that tells it.
+        beat.copies.iter().for_each(|word| self.heard_line(word.copy, mark.map(|mark| (mark, word.line))));
         let (Some(word), said @ Some(_)) = (beat.vote, self.named_in(beat)) else { return };
         if said >= self.voices.contact.answered {
             (self.voices.contact.answered, self.voices.contact.out) = (said, word.out);
+            self.voices.contact.mark = mark;
             if word.out != Some(self.seat(&self.settings.me)) {
                 self.voices.by_witness = said;
             }

@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// Does the third voice count that peer out, in answer to something that was said since it is gone?
-    pub(super) fn is_seconded(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_seconded(&self, peer: &Peer) -> bool {
         let (Some(since), out) = (self.gone_since(peer), Some(self.seat(&peer.name))) else { return false };
         let lately = since.max(self.clock.now - self.settings.timing.lease());
         match self.third_voice() {

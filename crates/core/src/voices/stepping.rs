@@ -27,6 +27,16 @@ impl Cluster {
         if self.settings.third.is_some() { Rule::of(self.voices.agreed.number) } else { Rule::Pair }
     }
 
+    /// The mark of the witness, while it counts and keeps lines.
+    pub(crate) fn witness_mark(&self) -> Option<u32> {
+        let folder = || self.voices.agreed.folder.filter(|_| self.has_folder() && self.is_agreed_folder());
+        self.voices.contact.mark.or_else(folder).filter(|_| self.rule() == Rule::Majority)
+    }
+
+    pub(crate) fn has_folder(&self) -> bool {
+        matches!(self.third_voice(), Some(ThirdVoice::Folder { .. }))
+    }
+
     /// The newest word of a peer, if it names the same third voice.
     pub(crate) fn word_of(&self, peer: &Peer) -> Option<Vote> {
         let third = self.settings.third.as_ref()?.digest;

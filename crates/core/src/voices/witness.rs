@@ -1,13 +1,16 @@
-//! A witness machine: it answers each beat of two nodes, and keeps nothing on disk.
+//! A witness machine: it answers each beat of two nodes, and keeps nothing on disk but the lines of their copies.
 //! Not here: how it votes (ballot.rs), sockets and keys (systole, witness).
 
 use super::ballot::{Ballot, Voter};
-use crate::beat::{BEAT_WITH_VOTE, Beat, Hears};
+use crate::beat::{BEAT_WITH_COPIES, BEAT_WITH_VOTE, Beat, Hears};
+use crate::copies::standing::grant;
 use crate::message::{Body, Message, NodeState};
 use crate::names::{Generation, NodeName, Sequence};
+use crate::right::{Asking, Book, CopyWord, Line};
 use crate::status::Witnessed;
 use crate::time::{Moment, ms};
-use crate::vote::{Rule, Seat, Vote};
+use crate::vote::{Newest, Rule, Seat, Vote};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +23,8 @@ pub struct Witness {
     started: Moment,
     nodes: [Watched; 2],
     ballot: Ballot,
+    /// As it lies on disk; nothing until a node speaks of a copy.
+    pub book: Option<Book>,
 }
 
 #[derive(Debug, Clone)]
@@ -35,7 +40,25 @@ impl Witness {
     pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> Witness {
         nodes.sort();
         let nodes = nodes.map(|name| Watched { name, newest: None, restarts: Duration::ZERO });
-        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot: Ballot::default() }
+        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot: Ballot::default(), book: None }
+    }
+
+    /// The book that this message asks for. Once it is on disk it becomes [`Witness::book`], and only then do answers tell of it.
+    /// `drawn` is the mark of a new one.
+    pub fn next_book(&self, message: &Message, drawn: impl FnOnce() -> u32) -> Option<Book> {
+        let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
+        let seat = Seat(self.nodes.iter().position(|node| node.name == message.from)? as u8);
+        let Some(book) = &self.book else {
+            return (!beat.copies.is_empty()).then(|| Book { mark: drawn(), lines: BTreeMap::new() });
+        };
+        let granted = |word: &CopyWord| {
+            let kept = book.lines.get(&word.copy).copied().unwrap_or(Line::UNKNOWN);
+            Some((word.copy, grant(book.mark, kept, seat, *word)?))
+        };
+        let mut granted =
+            beat.copies.iter().filter(|word| word.line.number < Line::NUMBER_MAX).filter_map(granted).peekable();
+        granted.peek()?;
+        Some(Book { mark: book.mark, lines: book.lines.clone().into_iter().chain(granted).collect() })
     }
 
     /// The answer to an authentic message, if it is a beat with a vote. A copy or a recording changes nothing, and is answered
@@ -53,7 +76,14 @@ impl Witness {
         let ((generation, sequence), ..) = self.nodes[place].newest?;
         let hears = vec![Hears { node: message.from.clone(), generation, sequence }];
         self.said = Sequence(self.said.0.saturating_add(1));
-        Some(say(&self.me, (self.generation, self.said), None, hears, Vote { out: self.ballot.out, ..Vote::default() }))
+        let folder = self.book.as_ref().map(|book| Newest { mark: book.mark, number: 0 });
+        let told = |word: &CopyWord| {
+            let line = *self.book.as_ref()?.lines.get(&word.copy).filter(|_| word.asks == Asking::Arbiter)?;
+            Some(CopyWord { copy: word.copy, line, asks: Asking::Nobody, complete: false })
+        };
+        let vote = Some(Vote { out: self.ballot.out, folder, ..Vote::default() });
+        let answer = Beat { hears, vote, copies: beat.copies.iter().filter_map(told).collect(), ..Beat::default() };
+        Some(say(&self.me, (self.generation, self.said), None, answer))
     }
 
     fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> Voter {
@@ -69,8 +99,8 @@ impl Witness {
 
     /// A beat by which a command tries the way from that node. It is older than any real one, and gives no vote back.
     pub fn trial(node: &NodeName, deadtime: Duration) -> Message {
-        let vote = Vote { misses: u8::MAX, ..Vote::default() };
-        say(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Vec::new(), vote)
+        let vote = Some(Vote { misses: u8::MAX, ..Vote::default() });
+        say(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Beat { vote, ..Beat::default() })
     }
 
     /// The node that it counts out.
@@ -90,14 +120,9 @@ impl Witness {
     }
 }
 
-fn say(
-    from: &NodeName,
-    number: (Generation, Sequence),
-    deadtime_ms: Option<u64>,
-    hears: Vec<Hears>,
-    vote: Vote,
-) -> Message {
-    let beat = Some(Arc::new(Beat { version: BEAT_WITH_VOTE, hears, vote: Some(vote), ..Beat::default() }));
+fn say(from: &NodeName, number: (Generation, Sequence), deadtime_ms: Option<u64>, beat: Beat) -> Message {
+    let version = if beat.copies.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_COPIES };
+    let beat = Some(Arc::new(Beat { version, ..beat }));
     let body = Body::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
     let (generation, sequence) = (Some(number.0), Some(number.1));
     Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body }

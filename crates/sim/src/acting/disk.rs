@@ -5,6 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::node::{Disk, DiskManners};
 use crate::world::{Happening, World};
 use std::collections::BTreeSet;
+use systole_core::right::Record;
 use systole_core::{Agreed, Generation, GroupId, Input, NodeName, Sequence};
 
 /// A small write and its sync.
@@ -17,6 +18,7 @@ const AGAIN_NS: u64 = 30 * SECOND;
 pub(crate) enum Kept {
     Own(Generation),
     Rule(Agreed),
+    Rights(Vec<(GroupId, Record)>),
     Peer(NodeName, (Generation, Sequence, BTreeSet<GroupId>)),
 }
 
@@ -43,7 +45,8 @@ impl World {
         let fails = manners.full > 0 || manners.unreadable > 0 || manners.sync_fails > 0;
         if fails || manners.hangs > 0 {
             manners.sync_fails = manners.sync_fails.saturating_sub(u32::from(manners.hangs == 0));
-            let pause = if manners.hangs > 0 { SECOND } else { AGAIN_NS };
+            let pause =
+                if manners.hangs > 0 || matches!(kept, Kept::Rule(_) | Kept::Rights(_)) { SECOND } else { AGAIN_NS };
             return self.push(self.now + pause, Happening::Kept { node: index, hands_life, kept });
         }
         node.keeping = node.keeping.saturating_sub(1);
@@ -56,6 +59,10 @@ impl World {
             Kept::Rule(agreed) => {
                 node.disk.agreed = Some(agreed);
                 self.input(index, Input::RuleWritten { agreed });
+            }
+            Kept::Rights(records) => {
+                node.disk.rights = records.iter().copied().collect();
+                self.input(index, Input::RightsWritten { records });
             }
             Kept::Peer(name, heard) => {
                 let known = node.disk.peers.entry(name).or_default();
@@ -85,7 +92,10 @@ impl World {
         if !fails {
             node.disk.generation = known.generation;
         }
-        self.witness.misled |= manners.unreadable > 0;
+        if manners.unreadable > 0 {
+            self.witness.misled = true;
+            self.forget_rights(index);
+        }
         if forgets {
             self.oracle.forgets(index, self.now);
         }

@@ -19,6 +19,11 @@ impl World {
         self.tell(|w| format!("{}: what it keeps on disk: {harm:?}", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
         self.witness.misled = true;
+        match harm {
+            Harm::Lost => self.forget_rights(index),
+            Harm::Old => self.excuse_data(),
+            Harm::Torn => {}
+        }
         let place = self.random.index(self.nodes.len());
         let node = &mut self.nodes[index];
         match harm {
@@ -26,6 +31,7 @@ impl World {
                 node.disk.generation = 0;
                 node.disk.peers.clear();
                 (node.disk.pause, node.disk.agreed) = (None, None);
+                node.disk.rights.clear();
                 // The identity is in one of those files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
             }

@@ -3,6 +3,8 @@
 
 mod folder;
 
+pub(crate) use folder::Wish;
+
 use crate::acting::count_cause;
 use crate::clock::MS;
 use crate::network::Medium;
@@ -97,7 +99,10 @@ impl World {
         self.tell(|_| "the witness forgets everything".into());
         let witness = &mut self.witness;
         witness.lives += 1;
+        // Every other time its disk is lost too.
+        let book = witness.machine.take().and_then(|machine| machine.book).filter(|_| witness.lives.is_multiple_of(2));
         witness.machine = machine(&self.plan, witness.lives, self.now);
+        witness.machine.iter_mut().for_each(|machine| machine.book.clone_from(&book));
         (witness.folder, witness.troubled_at) = (Folder::marked(witness.lives as u32), Some(self.now));
     }
 
@@ -134,6 +139,10 @@ impl World {
     pub(crate) fn run_errand(&mut self, node: usize, errand: Errand) {
         match errand {
             Errand::Beat(beat) => {
+                let Witnessing { machine, lives, ailments, .. } = &mut self.witness;
+                if let Some(machine) = machine.as_mut().filter(|_| ailments.full == 0) {
+                    machine.book = machine.next_book(&beat, || *lives as u32).or(machine.book.take());
+                }
                 let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(clock(self.now), &beat));
                 if let Some(answer) = answer.filter(|_| self.witness.ailments.mute == 0 || self.random.chance(500)) {
                     self.send_frame(node, Errand::Answer(answer));

@@ -34,11 +34,14 @@ impl World {
     /// An operator has asked.
     pub(crate) fn note_ask(&mut self, index: usize, id: AskId, ask: &Ask) {
         self.note_move(index, id, ask);
+        if matches!(ask, Ask::TakeoverNow | Ask::AcceptLoss) {
+            self.excuse_data();
+        }
         let node = &self.nodes[index];
         let me = Some(&node.name);
         let groups = node.settings.groups.iter().enumerate();
         let here: BTreeSet<usize> = match ask {
-            Ask::TakeoverNow => groups.map(|(i, _)| i).collect(),
+            Ask::TakeoverNow | Ask::AcceptLoss => groups.map(|(i, _)| i).collect(),
             Ask::Takeover { which } => groups.filter(|(_, g)| meant(*which, g.home() == me)).map(|(i, _)| i).collect(),
             Ask::Move { group, node } if Some(node) == me => {
                 groups.filter(|(_, g)| g.key == *group).map(|(i, _)| i).collect()

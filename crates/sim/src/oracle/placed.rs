@@ -20,7 +20,7 @@ impl World {
         let node = &self.nodes[index];
         let is_meant = |group: usize| match (ask, &node.settings.groups[group]) {
             (Ask::Standby { which }, g) => node.resources[group].holds && meant(*which, g.home() == Some(&node.name)),
-            (Ask::TakeoverNow, _) => true,
+            (Ask::TakeoverNow | Ask::AcceptLoss, _) => true,
             (Ask::Takeover { which }, g) => meant(*which, g.home() == Some(&node.name)),
             (Ask::Move { group: key, node: to }, g) => {
                 g.key == *key && (*to == node.name || node.resources[group].holds)

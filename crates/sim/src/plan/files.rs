@@ -82,6 +82,8 @@ impl Plan {
             bound: false,
             neighbours: true,
             icmp: true,
+            dark_boards: false,
+            fence_tested: true,
             clock_errors: vec![0; core.nodes.len()],
             worst_gap_ms: None,
         }

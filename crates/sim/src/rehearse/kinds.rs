@@ -47,7 +47,7 @@ impl Stage {
                 "{named:?} {:?} {:?} {:?}",
                 group.nodes,
                 group.interfaces,
-                (group.probe, group.retries, group.once, group.warm, group.follows)
+                (group.probe, group.retries, group.once, group.warm, group.follows, group.copy.map(|copy| copy.risk))
             );
             cast.speaker[place] = *kinds.entry(kind).or_insert_with(|| {
                 shown.push(group.id);

@@ -8,14 +8,14 @@ use super::{NeverServed, Stage, TWO_MASTERS_MS, spread};
 use crate::network::Medium;
 use crate::plan::Plan;
 use std::sync::atomic::{AtomicBool, Ordering};
-use systole_core::LinkName;
+use systole_core::{GroupSettings, LinkName};
 
 const SINGLE: &str = "no single fault that is modelled makes two owners";
 
 /// How far the address is safe from two owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
-    /// 0 to 3. 4 needs synchronous copies or fencing, which no rehearsal can see in these files.
+    /// 0 to 4.
     pub number: u8,
     /// It is a pair without a third voice.
     pub lacks_witness: bool,
@@ -44,6 +44,7 @@ impl Level {
             let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.two_masters());
             guilty.max_by_key(|row| row.doubled_ms())
         };
+        let unguarded = unguarded(plan, rows);
         let (number, means, row) = if let Some(row) = worst(&[Kind::Path]) {
             (0, "a single network fault makes two owners", Some(row))
         } else if let Some(row) = worst(&[Kind::Unwatched]) {
@@ -52,19 +53,41 @@ impl Level {
             (1, "no single fault of a path makes two owners", Some(row))
         } else if let row @ Some(_) = worst(&[Kind::Split]) {
             (2, SINGLE, row)
-        } else if plan.third().is_none() {
+        } else if plan.third().is_none() && !plan.is_fenced() {
             (2, SINGLE, None)
+        } else if unguarded.is_none() {
+            (4, "no split makes two owners, and no confirmed write is lost", None)
         } else {
             (3, "no split makes two owners", None)
         };
         let lacks = match (number, plan.count()) {
-            (3, _) => "data are safe only with synchronous copies or fencing, and this version has neither",
+            (4, _) => "there is none higher",
+            (3, _) => unguarded.as_deref().unwrap_or_default(),
             (_, 2) => "it takes a third voice: with all links cut, both nodes serve",
             _ => "it takes a third voice, which only two or three nodes can have",
         };
         let because = row.map_or_else(|| lacks.to_owned(), |row| blame(plan, row));
-        let lacks_witness = plan.count() == 2 && plan.third().is_none();
+        let lacks_witness = plan.count() == 2 && plan.third().is_none() && number < 3;
         Level { number, means, lacks_witness, fault: row.map(|row| row.incident.name.clone()), because }
+    }
+}
+
+/// Why the data are not safe.
+fn unguarded(plan: &Plan, rows: &[Row]) -> Option<String> {
+    let lost = |row: &Row| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
+    let loses = rows.iter().find_map(|row| Some((row, lost(row)?)));
+    let needs_fence = |group: &&GroupSettings| if group.copy.is_some() { plan.third().is_none() } else { group.once };
+    let fenced = plan.is_fenced() && plan.fence_tested;
+    if let Some((row, group)) = loses {
+        Some(format!("when {}, {} loses confirmed writes", row.incident.what, plan.groups()[group].key))
+    } else if let Some(group) = plan.groups().iter().find(|group| group.copy.is_some_and(|copy| copy.risk)) {
+        Some(format!("{} may go on alone without a right", group.key))
+    } else if plan.is_fenced() && !fenced && (plan.third().is_none() || plan.groups().iter().any(|g| needs_fence(&g))) {
+        Some("a fence counts only if it was tested within a day".to_owned())
+    } else if let Some(group) = plan.groups().iter().find(needs_fence).filter(|_| !fenced) {
+        Some(format!("{} has data, and neither a copy of them nor a fence for each node", group.key))
+    } else {
+        (!plan.guards_data()).then(|| "data are safe only with synchronous copies or a fence".to_owned())
     }
 }
 
@@ -87,11 +110,14 @@ impl Stage {
     /// The level with its reason. Other faults are not played when a path is guilty already.
     pub fn level(&self, jobs: usize) -> Level {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
-        let level = Level::of(self.plan(), &self.singles(paths, jobs, |_, _| {}));
-        if level.number == 0 { level } else { Level::of(self.plan(), &self.singles(others, jobs, |_, _| {})) }
+        let mut rows = self.singles(paths, jobs, |_, _| {});
+        if Level::of(self.plan(), &rows).number > 0 {
+            rows.extend(self.singles(others, jobs, |_, _| {}));
+        }
+        Level::of(self.plan(), &rows)
     }
 
-    /// The number alone, as quickly as it can be had: nothing more is played once it is sure.
+    /// The number alone, up to 3, as quickly as it can be had: nothing more is played once it is sure.
     pub fn level_number(&self, jobs: usize) -> u8 {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
         let (splits, others): (Vec<Incident>, Vec<Incident>) = others.into_iter().partition(|i| i.kind == Kind::Split);

@@ -52,6 +52,8 @@ pub struct Course {
     pub moves: u32,
     /// It was served again only when failures had been forgotten by hand.
     pub cleanup: bool,
+    /// A write that its copy had confirmed was missing afterwards.
+    pub lost: bool,
 }
 
 /// One incident and all its runs, a course for each group in each.
@@ -157,6 +159,7 @@ pub(crate) fn play(quiet: &World, acts: &[Step], lasts_ms: Option<u64>, die: u64
             doubled_ms: later.doubled_ns / MS,
             back_ms: (later.outage_ns - then.outage_ns) / MS,
             moves: then.moves,
+            lost: world.data[group].lost,
             cleanup: !served(mended) && served(&stands(&world, group)),
         }
     };

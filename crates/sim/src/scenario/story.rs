@@ -138,6 +138,10 @@ impl Story {
                 let ms = span.strip_suffix("ms").and_then(|ms| ms.parse().ok());
                 plan.worst_gap_ms = Some(ms.ok_or_else(|| format!("{span}: milliseconds are wanted, as 2050ms"))?);
             }
+            ["copy", key] => plan.give_copy(group(key, plan)?, false),
+            ["copy", key, "alone=yes"] => plan.give_copy(group(key, plan)?, true),
+            ["fences"] => plan.give_fences(false),
+            ["fences", "go", "dark"] => plan.give_fences(true),
             ["bound"] => plan.bound = true,
             ["breaks", rule] => self.breaks = Some(rule.to_owned()),
             ["clock", node, percent] => {

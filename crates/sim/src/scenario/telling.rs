@@ -9,6 +9,7 @@ use crate::oracle::Violation;
 use crate::plan::Plan;
 use std::fmt::Write as _;
 use systole_core::output::GroupChange;
+use systole_core::output::{CopyChange, FenceStep};
 use systole_core::{Answer, Event, Refusal};
 
 /// The whole of expected.txt.
@@ -163,6 +164,14 @@ impl<'a> Teller<'a> {
                 format!("{node} crashed {crashes} times with {key}: it goes back there after {pause} at the earliest")
             }
             Event::PeerDead { node, silent_ms } => format!("{node} is dead, silent for {}", span(silent_ms * MS)),
+            Event::Copy { key, node, change, .. } => match change {
+                CopyChange::Began | CopyChange::Alone => format!("confirms writes of {key} alone"),
+                CopyChange::Complete => format!("the copy of {key} on {node} is complete"),
+                CopyChange::Overridden => format!("{node} has seized the right to {key}"),
+            },
+            Event::Fence { node, step: FenceStep::Shooting } => format!("switches {node} off"),
+            Event::Fence { node, step: FenceStep::Off } => format!("{node} is off"),
+            Event::Fence { node, step: FenceStep::Failed { why } } => format!("cannot switch {node} off: {why}"),
             Event::PeerLeft { node } => format!("{node} has left"),
             Event::PeerRestarted { node, .. } => format!("{node} was started anew"),
             Event::PeerRestarting { node, within_ms: Some(ms) } => {

@@ -161,6 +161,8 @@ fn ask_words(ask: &Ask) -> String {
         Ask::Status => "status".into(),
         Ask::Standby { which: w } => format!("standby {}", which(w)),
         Ask::TakeoverNow => "takeover now".into(),
+        Ask::AcceptLoss => "takeover accept-loss".into(),
+        Ask::Outdate { group } => format!("outdate {group}"),
         Ask::Takeover { which: w } => format!("takeover {}", which(w)),
         Ask::Move { group, node } => format!("move {group} {node}"),
         Ask::Cleanup { group: Some(group) } => format!("cleanup {group}"),
@@ -329,6 +331,8 @@ fn read_ask(words: &[&str]) -> Result<Ask, String> {
         ["status"] => Ask::Status,
         ["standby", word] => Ask::Standby { which: which(word)? },
         ["takeover", "now"] => Ask::TakeoverNow,
+        ["takeover", "accept-loss"] => Ask::AcceptLoss,
+        ["outdate", group] => Ask::Outdate { group: (*group).to_owned() },
         ["takeover", word] => Ask::Takeover { which: which(word)? },
         ["move", key, name] => {
             let node = NodeName::new(name).map_err(|e| e.to_string())?;

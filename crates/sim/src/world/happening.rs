@@ -2,6 +2,7 @@
 //! Not here: what comes of it (passing.rs).
 
 use crate::acting::Kept;
+use crate::acting::fence::Shot;
 use crate::acting::witness::Errand;
 use crate::asking::Round;
 use crate::parcel::Parcel;
@@ -70,6 +71,10 @@ pub(crate) enum Happening {
         node: usize,
         errand: Box<Errand>,
     },
+    /// Writers confirm writes, and hands looks after the copies.
+    Copies,
+    /// A fence has done its work.
+    Fence(Shot),
     Turn {
         id: u64,
     },

@@ -35,6 +35,9 @@ pub struct TakeoverArgs {
     /// You know that the other node is off: after a start, wait deadtime for it instead of initdead
     #[arg(long)]
     now: bool,
+    /// With --now: take a group although its copy here may lack writes that the other node has confirmed
+    #[arg(long, requires = "now")]
+    accept_loss: bool,
 }
 
 /// What `move` takes.
@@ -90,9 +93,10 @@ pub fn standby(arguments: &WhichArgs, paths: &Paths) -> ExitCode {
 }
 
 /// `systole takeover`
-pub fn takeover(TakeoverArgs { groups, now }: &TakeoverArgs, paths: &Paths) -> ExitCode {
+pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths: &Paths) -> ExitCode {
     match (groups.which, now) {
         (which, false) => act(Ask::Takeover { which: which.into() }, groups.wait, paths),
+        (Word::All, true) if *accept_loss => act(Ask::AcceptLoss, groups.wait, paths),
         (Word::All, true) => act(Ask::TakeoverNow, groups.wait, paths),
         (_, true) => {
             output::fail(exit::REFUSED, "a node that is off leaves all groups to this one: systole takeover --now")
@@ -116,7 +120,7 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
 }
 
 fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
-    let (client, hurried) = (Client::of(paths), ask == Ask::TakeoverNow);
+    let (client, hurried) = (Client::of(paths), matches!(ask, Ask::TakeoverNow | Ask::AcceptLoss));
     let (asking, answered) = mpsc::channel::<()>();
     let explain = move || {
         while answered.recv_timeout(SILENCE) == Err(RecvTimeoutError::Timeout) {

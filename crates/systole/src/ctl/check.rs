@@ -58,6 +58,8 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
             Err(why) => outcome.failed = Some(why),
         }
     }
+    let copies = outcome.reading.configuration.as_ref().map(super::copy::findings);
+    outcome.reading.diagnostics.extend(copies.into_iter().flatten());
     let text = match arguments.format {
         Format::Human => outcome.human(&sources, &around, &renderer()),
         Format::Json => outcome.json(&around),

@@ -8,6 +8,7 @@ pub mod daemon;
 mod ask;
 mod changes;
 mod client;
+mod copy;
 mod decode;
 mod definitions;
 mod demo;
@@ -119,6 +120,14 @@ enum Command {
     ///
     /// Exit status: 0 it works, 1 it does not, with the reason.
     Witness(witness::WitnessArgs),
+    /// Prepare the copies of data that haresources names
+    ///
+    /// Exit status: 0 done, 1 refused or failed, with the reason.
+    Copy(copy::CopyArgs),
+    /// Be the fence-peer handler of DRBD: ask for the right to go on alone with the resource DRBD_RESOURCE
+    ///
+    /// Exit status: 4 the other node knows that it is outdated, 7 a witness, a fence or a person has spoken for it, 1 no right.
+    OutdatePeer,
     /// Show the lines of the configuration in which the other nodes differ from this one
     ///
     /// Exit status: 0 all the same, 1 some differ, 2 of some node it is not known, 3 no daemon runs here.
@@ -187,6 +196,8 @@ pub fn main() -> ExitCode {
         Command::Keygen(arguments) => keys::keygen(&arguments, &paths),
         Command::Keys(arguments) => keys::run(&arguments, &paths),
         Command::Witness(arguments) => witness::run(&arguments, &paths),
+        Command::Copy(arguments) => copy::run(&arguments, &paths),
+        Command::OutdatePeer => copy::outdate_peer(&paths),
         Command::Decode(arguments) => decode::main(&arguments, crate::files::keys::of_file),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),

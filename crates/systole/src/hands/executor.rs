@@ -17,6 +17,7 @@ use crate::bridge::{Errand, Level};
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::systemd::Bus;
 use crate::hands::agent::{Limits, orphans};
+use crate::hands::copy::Copies;
 use crate::hands::following;
 use crate::hands::native::mailto::Mailer;
 use crate::hands::network::{Network, seconds_left};
@@ -49,6 +50,7 @@ struct Running {
 pub struct Executor {
     shared: Arc<Shared>,
     groups: BTreeMap<GroupId, Arc<Runner>>,
+    copies: BTreeMap<GroupId, Copies>,
     running: BTreeMap<GroupId, Running>,
     /// Groups that the last daemon ran, and that are no longer in haresources.
     dropped: Vec<lines::Dropped>,
@@ -73,12 +75,13 @@ fn runners(
     around: &Surroundings,
     shared: &Arc<Shared>,
     before: &[Group],
+    copies: &BTreeMap<GroupId, Copies>,
 ) -> (BTreeMap<GroupId, Arc<Runner>>, Vec<lines::Dropped>) {
     let environment = Arc::new(Environment::new(configuration));
     let (bus, core) = (Bus::default(), &configuration.core);
     let runner = |group: &Group| {
         let group = &shared.commons.run_alike(group);
-        let members = member::of_group(group, configuration, &environment, &bus, around);
+        let members = member::of_group(group, configuration, &environment, &bus, around, copies.get(&group.id));
         Runner::new(group, members, Arc::clone(shared), core.nodes.len() == 2)
     };
     let with_earlier = |group: &Group| {
@@ -107,14 +110,16 @@ impl Executor {
         let book = around.run_dir.as_deref().map(|run_dir| lines::Book::new(run_dir, &configuration.groups, &before));
         let commons = Commons::of(&configuration.groups, &before);
         let shared = Arc::new(Shared { network, reports, services, commons, book });
-        let (groups, dropped) = runners(configuration, around, &shared, &before);
+        let copies_of = |group: &Group| Some((group.id, Copies::of(group, configuration, &shared.reports)?));
+        let copies = configuration.groups.iter().filter_map(copies_of).collect();
+        let (groups, dropped) = runners(configuration, around, &shared, &before, &copies);
         let specs = groups.values().map(|runner| (runner.id, runner.specs())).collect();
         let ping_nodes = configuration.pings.iter().flat_map(|ping| ping.hosts.clone()).collect();
         let runners = groups.clone();
         let mut watchers = shared.network.watch(specs, ping_nodes, move |group| runners.get(&group)?.is_here());
         watchers.push(Task::spawn(foresight::foresee(Arc::clone(&shared), groups.values().cloned().collect())));
         watchers.extend(configuration.groups.iter().filter_map(|group| following::begin(group, &shared.reports)));
-        Executor { groups, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
+        Executor { groups, copies, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
     }
 
     /// Ends the task of a group's job. Jobs run on this very thread, so one that has not finished will not any more.
@@ -221,6 +226,7 @@ impl Executor {
         }
         // Nothing that is seen from now on is told to anybody, nor put back.
         self.watchers.clear();
+        self.copies.values().for_each(Copies::rest);
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
             runner.stop_watching();
             runner.leave_addresses(seconds_left(lifetime_s, since_ns));
@@ -252,6 +258,9 @@ impl Work for Executor {
             Errand::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
             Errand::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
             Errand::Withhold { groups } => self.withhold(&groups),
+            Errand::Steer { group, steer } => {
+                self.copies.get(&group).into_iter().for_each(|copies| copies.steer(steer))
+            }
             Errand::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
         }
     }
@@ -312,6 +321,7 @@ impl Work for Executor {
     /// Heart is gone: everything that runs or may run here is stopped, groups side by side, each in the order of its line.
     /// Needs nobody; ends when all stops have ended, each within its own deadline.
     async fn release_everything(&mut self) -> bool {
+        self.copies.values().for_each(Copies::rest);
         let (left, mut spared) = (self.spares_for(), BTreeSet::new());
         if let Some(left) = left {
             spared.clone_from(&self.spared.0);
@@ -345,6 +355,7 @@ fn runs_whole(outcome: &Outcome) -> bool {
 
 impl Drop for Executor {
     fn drop(&mut self) {
+        self.copies.values().for_each(Copies::rest);
         // They hold what they watch.
         self.groups.values().for_each(|runner| runner.stop_watching());
         for running in self.running.values() {

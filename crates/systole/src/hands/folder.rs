@@ -14,6 +14,8 @@ use shell::Shell;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::{Configuration, Witness};
+use systole_core::right::{Line, Right};
+use systole_core::vote::Seat;
 use systole_core::{Creation, GroupId, Input, Made, Newest, NodeName, Reply};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
@@ -26,6 +28,8 @@ const NUMBERS: u64 = 1_000_000_000_000;
 /// The last word of a number that counts the other node out, and of one that does not.
 const OUT: &str = "takes";
 const IN: &str = "holds";
+/// The last word of a number in the row of a copy.
+const ALONE: &str = "alone";
 const TWICE: &str = "it gives one name away twice, so it would say yes to both nodes";
 
 #[derive(Debug)]
@@ -47,8 +51,16 @@ enum Way {
 enum Verb {
     /// Tries `try.NAME` twice and removes it. A folder without a mark gets `mark.WORD`.
     Look { name: String, word: String },
-    /// Creates that name unless it exists, with the word and the text inside.
-    Create { name: String, word: String, text: String },
+    /// Creates that name unless it exists, with the word and the text inside. A copy has its own row, `right.COPY.NAME`, and the
+    /// listing is of that row.
+    Create { copy: Option<String>, name: String, word: String, text: String },
+}
+
+/// What heart asks.
+#[derive(Debug)]
+pub enum Errand {
+    Row(Option<Creation>),
+    Right { copy: GroupId, number: u64 },
 }
 
 /// What stands in the folder. What is missing there is empty here.
@@ -83,19 +95,38 @@ impl Folder {
             Some(Creation { number: NUMBERS.., .. }) => return Err("its numbers are used up: empty it".to_owned()),
             Some(Creation { number, out }) => {
                 let text = format!("{} {}", self.me, if out { OUT } else { IN });
-                Verb::Create { name: digits(number), word: word.clone(), text }
+                Verb::Create { copy: None, name: digits(number), word: word.clone(), text }
             }
         };
+        let listing = self.carry_out(&verb).await?;
+        Ok(self.weigh(&listing, &word))
+    }
+
+    /// Tries to take that number of a copy, and gives the mark of the folder with the newest line. A number whose maker died before
+    /// it wrote its name is nobody's.
+    async fn ask_right(&mut self, copy: GroupId, number: u64, nodes: &[NodeName]) -> Result<(u32, Line), String> {
+        let (copy, text) = (Some(digits(copy.0.into())), format!("{} {ALONE}", self.me));
+        let verb = Verb::Create { copy, name: digits(number), word: digits(0), text };
+        let Listing { mark, newest, inside } = self.carry_out(&verb).await?;
+        let node = match inside.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+            [_, maker, ALONE] => nodes.iter().find(|node| node.as_str() == maker),
+            _ => None,
+        };
+        let line = node
+            .zip(newest.parse().ok())
+            .map(|(node, number)| Line { number, right: Right::Of(Seat::of(node, nodes)) });
+        Ok((GroupId::of_key(&mark).0, line.ok_or("its newest number names no node")?))
+    }
+
+    async fn carry_out(&mut self, verb: &Verb) -> Result<Listing, String> {
         let asked = async {
             match &mut self.way {
-                Way::Shell(shell) => shell.ask(&verb).await,
-                Way::Bucket(bucket) => bucket.ask(&verb).await,
+                Way::Shell(shell) => shell.ask(verb).await,
+                Way::Bucket(bucket) => bucket.ask(verb).await,
             }
         };
         let late = || format!("it does not answer within {} s", DEADLINE.as_secs());
-        let listing =
-            tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))?;
-        Ok(self.weigh(&listing, &word))
+        tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))
     }
 
     /// A creation counts only if its word stands in the newest number: an old number is free again once it was removed.
@@ -120,16 +151,22 @@ fn is_digits(name: &str) -> bool {
     name.len() == 12 && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Answers the questions of heart, which puts one at a time. Nothing without a folder.
-pub fn serve(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> Option<Sender<Option<Creation>>> {
+/// Answers the questions of heart, which puts one at a time for each row. Nothing without a folder.
+pub fn serve(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> Option<Sender<Errand>> {
     let Some(Witness::Folder(folder)) = &configuration.witness else { return None };
     let mut folder = Folder::new(folder, &configuration.directory, &configuration.core.me, "daemon");
-    let (asker, mut questions) = channel(1);
+    let ((asker, mut errands), nodes) = (channel(1 + configuration.groups.len()), configuration.core.nodes.clone());
     tokio::spawn(async move {
-        while let Some(create) = questions.recv().await {
-            let answer = folder.ask(create).await;
+        while let Some(errand) = errands.recv().await {
+            let reply = match errand {
+                Errand::Row(create) => Reply::Folder { answer: folder.ask(create).await },
+                // What is wrong with the folder is told by the questions of the other row.
+                Errand::Right { copy, number } => {
+                    Reply::Right { copy, line: folder.ask_right(copy, number, &nodes).await.ok() }
+                }
+            };
             // A closed queue means that heart is gone.
-            let _ = to_heart.send(ToHeart::News(Input::Reply(Reply::Folder { answer })));
+            let _ = to_heart.send(ToHeart::News(Input::Reply(reply)));
         }
     });
     Some(asker)

@@ -7,6 +7,7 @@ use super::asides::Aside;
 use super::asks::{Asks, Request};
 use super::comparing::Comparing;
 use super::decisions::Decisions;
+use super::folder;
 use super::found::Picture;
 use super::history::History;
 use super::hooks::Hooks;
@@ -29,7 +30,7 @@ use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Creation, Event, Input, Message, NodeName};
+use systole_core::{Answer, Event, Input, Message, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
@@ -64,9 +65,9 @@ pub struct Inbox {
     pub pauses: Pauses,
     pub periods: Keeping,
     pub record: Record,
-    pub rule: Option<Rule>,
+    pub rule: Rule,
     /// The way to the folder of `#@ witness`.
-    pub folder: Option<Sender<Option<Creation>>>,
+    pub folder: Option<Sender<folder::Errand>>,
     /// `None` once heart is gone.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub unfinished: Vec<u8>,
@@ -178,8 +179,11 @@ impl Inbox {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
             ToHands::Pulse { node, links, addresses } => self.neighbours.take_pulse(node, links, addresses),
-            ToHands::Folder { create } => _ = self.folder.as_ref().map(|folder| folder.try_send(create)),
-            ToHands::RememberRule(agreed) => self.rule.iter().for_each(|rule| rule.keep(agreed)),
+            ToHands::Folder { create } => self.ask_folder(folder::Errand::Row(create)),
+            ToHands::Right { copy, number } => self.ask_folder(folder::Errand::Right { copy, number }),
+            ToHands::Fence { .. } => {}
+            ToHands::RememberRule(agreed) => self.rule.keep(agreed),
+            ToHands::RememberRights(records) => self.rule.keep_rights(records),
             ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),
             ToHands::End => return Some(Next::End),
             ToHands::LastWords { messages, life } => self.last_words = (messages, life),
@@ -224,6 +228,10 @@ impl Inbox {
             }
         }
         None
+    }
+
+    fn ask_folder(&self, errand: folder::Errand) {
+        let _ = self.folder.as_ref().map(|folder| folder.try_send(errand));
     }
 
     /// Passes an event to all its listeners.

@@ -10,7 +10,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Until a failed write is tried again.
+/// Until a failed write is tried again; sooner where heart waits for it.
+const AWAITED_AGAIN: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(30);
 
 /// Makes the text when its turn has come, and what is reported once that is on disk.
@@ -71,7 +72,7 @@ fn write<D: Disk>(
     loop {
         let next = match &failed {
             None => texts.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(_) => texts.recv_timeout(AGAIN),
+            Some(((_, then), _)) => texts.recv_timeout(if then.is_some() { AWAITED_AGAIN } else { AGAIN }),
         };
         let ((text, then), told) = match (next, failed.take()) {
             (Ok(text), failed) => (texts.try_iter().last().unwrap_or(text)(), failed.map(|(_, about)| about)),

@@ -4,6 +4,7 @@
 pub mod agent;
 pub mod asides;
 pub mod control;
+pub mod copy;
 pub mod executor;
 pub mod folder;
 pub mod found;
@@ -328,7 +329,7 @@ fn sit_down(
         silences: silences::Silences::new(begin, reporter.clone()),
         pauses: pauses::Pauses::new(begin, reporter.clone()),
         periods: periods::keeping(&begin.run_dir),
-        rule: rule::Rule::new(begin, reporter.clone()),
+        rule: rule::Rule::new(begin, reporter),
         folder: folder::serve(&begin.configuration, to_heart.clone()),
         record: record::Record::start(begin.record.clone(), reporter.clone()),
         bridge: Some(reading),

@@ -114,7 +114,10 @@ impl Words {
     fn row(&self, event: &Event, pid: u32) -> Row {
         let (keys, why) = match event {
             Event::Group { key, why, .. } => (from_ref(key), why.as_str()),
-            Event::BothHold { key, .. } | Event::HeldDown { key, .. } | Event::Wire { key, .. } => (from_ref(key), ""),
+            Event::Copy { key, .. }
+            | Event::BothHold { key, .. }
+            | Event::HeldDown { key, .. }
+            | Event::Wire { key, .. } => (from_ref(key), ""),
             Event::Maintenance { groups, why, .. } => (&groups[..], why.as_str()),
             Event::ShutdownIncomplete { left } => (&left[..], ""),
             _ => (&[][..], ""),

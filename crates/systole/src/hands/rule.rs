@@ -1,25 +1,43 @@
-//! Keeps on disk which rule this node has agreed to, and tells heart when it is there: only then is it followed.
-//! Not here: the form of the file (state/rule.rs), the rules (core, voices).
+//! Keeps on disk what this node has agreed to, and tells heart when it is there: only then is it followed. That is the rule of the
+//! third voice, and the rights of its copies. Not here: the forms of the files (state/), the rules (core).
 
 use super::keeping::Keeping;
 use super::work::Report;
 use crate::bridge::Begin;
-use crate::state::{Directory, Store, Writer, rule};
-use systole_core::{Agreed, Input};
+use crate::state::{Directory, Store, Writer, rights, rule};
+use systole_core::right::Record;
+use systole_core::{Agreed, GroupId, Input};
 use tokio::sync::mpsc::UnboundedSender;
 
 #[derive(Debug)]
-pub struct Rule(Keeping);
+pub struct Rule {
+    /// Nothing without a third voice.
+    rule: Option<Keeping>,
+    /// Nothing without a copy.
+    rights: Option<Keeping>,
+}
 
 impl Rule {
-    /// Nothing without a third voice.
-    pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Option<Rule> {
-        let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
-        let lost = "the rule of the third voice cannot be kept, so it stays as it is";
-        begin.configuration.core.third.as_ref().map(|_| Rule(Keeping::start(store, rule::RULE, lost, notes)))
+    pub fn new(begin: &Begin, notes: &UnboundedSender<Report>) -> Rule {
+        let store = || Store::new(Directory::new(&begin.state_dir), Writer::Hands);
+        let (keeping, core) =
+            (|file, lost| Keeping::start(store(), file, lost, notes.clone()), &begin.configuration.core);
+        let copies = core.groups.iter().any(|group| group.copy.is_some());
+        Rule {
+            rule: (core.third.is_some())
+                .then(|| keeping(rule::RULE, "the rule of the third voice cannot be kept, so it stays as it is")),
+            rights: copies
+                .then(|| keeping(rights::RIGHTS, "the right to go on alone cannot be kept, so no copy here gets it")),
+        }
     }
 
     pub fn keep(&self, agreed: Agreed) {
-        self.0.keep_then(move || rule::text(agreed), Some(Report::News(Input::RuleWritten { agreed })));
+        let Some(file) = &self.rule else { return };
+        file.keep_then(move || rule::text(agreed), Some(Report::News(Input::RuleWritten { agreed })));
+    }
+
+    pub fn keep_rights(&self, records: Vec<(GroupId, Record)>) {
+        let (Some(file), text) = (&self.rights, rights::text(&records)) else { return };
+        file.keep_then(move || text, Some(Report::News(Input::RightsWritten { records })));
     }
 }

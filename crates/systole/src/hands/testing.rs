@@ -124,7 +124,7 @@ pub fn write_script(path: &Path, text: &str) {
 pub fn resource(word: &str, kind: ResourceKind) -> Resource {
     let arguments = word.split_once("::").map_or("", |(_, rest)| rest);
     let arguments = if arguments.is_empty() { Vec::new() } else { arguments.split("::").map(str::to_owned).collect() };
-    Resource { word: word.to_owned(), kind, arguments, watching: systole_config::Watching::default() }
+    Resource { word: word.to_owned(), kind, arguments, watching: systole_config::Watching::default(), copy: None }
 }
 
 /// An address resource.
@@ -138,6 +138,7 @@ pub fn address(word: &str) -> Resource {
         kind,
         arguments: vec![argument.to_owned()],
         watching: systole_config::Watching::default(),
+        copy: None,
     }
 }
 
@@ -160,6 +161,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         once: false,
         warm: false,
         follows: false,
+        copy: None,
     };
     let second = Duration::from_secs(1);
     Configuration {
@@ -176,6 +178,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             deadping: std::time::Duration::from_secs(10),
             digest: 0,
             third: None,
+            fenced: Vec::new(),
         },
         media: vec![],
         pings: vec![],

@@ -46,6 +46,7 @@ pub fn begin(dir: &Path) -> Begin {
         deadping: std::time::Duration::from_secs(10),
         digest: 0,
         third: None,
+        fenced: Vec::new(),
     };
     let configuration = Configuration {
         core,
@@ -122,6 +123,7 @@ impl Work for Scripted {
                 self.script.spares = (!groups.is_empty()).then_some(Duration::from_secs(lifetime_s.into()));
             }
             Errand::Leave { groups, lifetime_s, .. } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
+            Errand::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
             Errand::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
             Errand::Withhold { .. } => {}
             Errand::Probe { group, span_ms } => {

@@ -21,7 +21,7 @@ use super::pings::Pings;
 use super::recorder::{self, Recorder};
 use super::rejects::Rejects;
 use super::watchdog::Watchdog;
-use crate::bridge::{Level, ToHands};
+use crate::bridge::{Errand, Level, ToHands};
 use crate::files::keys::OfNode;
 use crate::media::background::{Background, Bell};
 use crate::media::witness::{Place, Way};
@@ -331,6 +331,8 @@ impl Heart {
                 self.keeping.renew();
             }
             Output::RememberRule { agreed } => self.hands.say(&ToHands::RememberRule(agreed)),
+            Output::RememberRights { records } => self.hands.say(&ToHands::RememberRights(records)),
+            Output::Steer { group, steer } => self.hands.say(&ToHands::Errand(Errand::Steer { group, steer })),
             Output::Withhold { groups } => self.withhold(groups),
             Output::Restart { since, lifetime_s } => {
                 self.leave_addresses(since, lifetime_s);

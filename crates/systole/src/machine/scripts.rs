@@ -1,4 +1,4 @@
-//! Whether a script can know the question `status`, by its text alone.
+//! Whether a script can know the question `status`, and whether it is a copy, by its text alone.
 //! Not here: asking it.
 
 use std::io::Read;
@@ -14,6 +14,17 @@ pub fn cannot_answer(path: &Path) -> bool {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(LONGEST + 1).read_to_string(&mut text));
     read.is_ok_and(|length| length as u64 <= LONGEST) && is_deaf(&text)
+}
+
+/// It says in its first lines that it knows the verbs of a copy. Trying them on any script might start its service.
+pub fn is_copy(path: &Path) -> bool {
+    let mut head = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(4096).read_to_end(&mut head));
+    read.is_ok()
+        && head
+            .split(|byte| *byte == b'\n')
+            .take(20)
+            .any(|line| line.trim_ascii().eq_ignore_ascii_case(b"# systole: copy"))
 }
 
 /// It may leave its work to a unit of any name.

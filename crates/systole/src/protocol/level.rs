@@ -50,6 +50,9 @@ pub struct Faults {
     /// The files name a third voice, and it does not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unwitnessed: bool,
+    /// A fence has not passed its test within a day.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fence_untested: bool,
 }
 
 impl Derived {
@@ -66,7 +69,7 @@ impl Faults {
         let idle = status.media.iter().filter(|medium| !medium.open || silent(&medium.link));
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
         let unwitnessed = status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
-        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed }
+        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed, fence_untested: false }
     }
 
     pub fn because(&self) -> String {
@@ -75,6 +78,7 @@ impl Faults {
         let lame = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
         let stays = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
         let mute = self.unwitnessed.then(|| "the third voice does not count".to_owned());
-        lame.into_iter().chain(stays).chain(mute).collect::<Vec<_>>().join(" and ")
+        let untested = self.fence_untested.then(|| "a fence was not tested within a day".to_owned());
+        lame.into_iter().chain(stays).chain(mute).chain(untested).collect::<Vec<_>>().join(" and ")
     }
 }

@@ -2,7 +2,7 @@
 //! Nothing on a disk keeps a node from starting. Not here: how a file is replaced (`Store`).
 
 use super::forms::{self, Life};
-use super::{Disk, Found, GENERATION, LIFE, PEERS, Store, UUID, peers, rule};
+use super::{Disk, Found, GENERATION, LIFE, PEERS, Store, UUID, peers, rights, rule};
 use std::path::Path;
 use systole_core::{Agreed, Generation, Identity, Uuid};
 
@@ -46,7 +46,9 @@ pub fn load<D: Disk>(
     let agreed = look(store, rule::RULE, rule::parse);
     // A node that remembers its peers and no rule has never agreed to one.
     let never = agreed.damage.is_none() && !found.is_empty();
+    let records = look(store, rights::RIGHTS, rights::records);
     let identity = Identity {
+        rights: records.value.unwrap_or_default(),
         agreed: agreed.value.unwrap_or(if never { Agreed::default() } else { Agreed::UNKNOWN }),
         uuid: known_uuid(store, life.value.as_ref(), &mut warnings).map_or_else(fresh, Ok)?,
         generation: next_generation(number.value, life.value.map(|life| life.generation), now_s),
@@ -62,6 +64,7 @@ pub fn load<D: Disk>(
         warnings.damaged(store, name, damage, &went_on);
     }
     warnings.damaged(store, rule::RULE, agreed.damage, "until the other nodes are heard, this one needs a third voice");
+    warnings.damaged(store, rights::RIGHTS, records.damage, "the copies of this node count as outdated");
     let broken = damage.is_some();
     warnings.damaged(store, PEERS, damage, "until the peers are heard, recordings of those that it named may be taken");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {

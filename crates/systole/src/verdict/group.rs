@@ -102,8 +102,23 @@ impl Subject<'_> {
             }
             _ => {}
         }
+        all.extend(self.of_copy());
         all.extend(self.unfit_here());
         all
+    }
+
+    fn of_copy(&self) -> Option<Trouble> {
+        let (Subject { group, name, .. }, copy) = (self, self.group.copy.as_ref()?);
+        if let Some(why) = &copy.frozen {
+            return Some(down!("{name} confirms no write: {why}"));
+        }
+        let node =
+            copy.right.as_ref().or(group.owners.first()).filter(|_| !copy.complete && !group.owners.is_empty())?;
+        let other = match copy.behind_bytes {
+            Some(_) => "is catching up",
+            None => "does not follow",
+        };
+        Some(degraded!("{name} has all its data on {node} only, so it cannot move: the other copy {other}"))
     }
 
     fn unserved(&self) -> Option<Trouble> {
@@ -128,7 +143,9 @@ impl Subject<'_> {
     fn ownerless(&self) -> Trouble {
         let Subject { group, name, word, now_ms } = self;
         let why = format!("what keeps it: systole why{word}");
+        let outdated = group.copy.as_ref().and_then(|copy| copy.outdated.clone());
         let then = match (&group.waits, &group.follows) {
+            _ if let Some(outdated) = outdated => outdated,
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said })) if *lead != Lead::Here => {
                 format!("it waits for a leader, and here {said}")
@@ -163,6 +180,7 @@ impl Subject<'_> {
             Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
             // Only the leader can.
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != Lead::Here) => return None,
+            Fitness::Unable if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => return None,
             Fitness::Unable if group.warm.is_some() => {
                 degraded!("{name} cannot be taken here now: its service is not ready on this node")
             }

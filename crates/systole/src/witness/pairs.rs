@@ -1,6 +1,7 @@
 //! The pairs of a witness machine, and to which of them a frame belongs. Only its key says so, since many call their nodes alike.
 //! Not here: sockets (witness.rs), the vote (core).
 
+use super::book::BookFile;
 use super::duties::Change;
 use crate::files::keys::wire_keys;
 use crate::machine::draw_life;
@@ -8,7 +9,7 @@ use crate::protocol::Witnessing;
 use crate::seldom::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use systole_config::Duty;
@@ -24,6 +25,7 @@ const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
 
 #[derive(Default)]
 pub struct Pairs {
+    state_dir: PathBuf,
     pairs: BTreeMap<Rc<Path>, Pair>,
     troubles: BTreeMap<Rc<Path>, String>,
     /// Whose frames came from where.
@@ -36,9 +38,14 @@ struct Pair {
     duty: Duty,
     session: Session,
     witness: Witness,
+    book: BookFile,
 }
 
 impl Pairs {
+    pub fn keeping_in(state_dir: &Path) -> Pairs {
+        Pairs { state_dir: state_dir.to_owned(), ..Pairs::default() }
+    }
+
     /// A pair whose files have become wrong goes on by those before.
     pub fn change(&mut self, changes: Vec<Change>) {
         for (directory, read) in changes {
@@ -81,9 +88,10 @@ impl Pairs {
                     duty.name, duty.port
                 );
                 let (life, now) = (Generation(wall_ms() / 1000), Moment(monotonic_ns()));
-                let witness = Witness::new(duty.name.clone(), duty.nodes.clone(), life, now);
+                let mut witness = Witness::new(duty.name.clone(), duty.nodes.clone(), life, now);
+                let book = BookFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
                 let session = Session::new(keys, &duty.name, &duty.nodes, draw_life());
-                self.pairs.insert(Rc::clone(directory), Pair { duty, session, witness });
+                self.pairs.insert(Rc::clone(directory), Pair { duty, session, witness, book });
             }
         }
         Ok(())
@@ -156,6 +164,7 @@ impl Pair {
     }
 
     fn answer(&mut self, message: &Message) -> Option<Vec<u8>> {
+        self.book.write_for(message, &mut self.witness);
         let before = self.witness.out().cloned();
         let answer = self.witness.hear(Moment(monotonic_ns()), message)?;
         match (before, self.witness.out()) {

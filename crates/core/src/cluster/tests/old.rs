@@ -37,6 +37,7 @@ fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> Beside {
         once: false,
         warm: false,
         follows: false,
+        copy: None,
     };
     let groups = vec![group(THEIRS, "a", "b"), group(MINE, "b", "a")];
     let settings = crate::Settings { failback, groups, pings, ..settings() };
@@ -49,6 +50,7 @@ fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> Beside {
             known: vec![],
             unstopped: Default::default(),
             agreed: Default::default(),
+            rights: Default::default(),
         },
     )
 }

@@ -240,6 +240,7 @@ impl World {
                 once: self.once,
                 warm: self.warm,
                 follows: self.follows,
+                copy: None,
             }],
             pings: (0..self.pings).map(ping).collect(),
             outside: self.outside,
@@ -247,6 +248,7 @@ impl World {
             deadping: std::time::Duration::from_secs(10),
             digest,
             third: None,
+            fenced: Vec::new(),
         }
     }
 
@@ -259,7 +261,15 @@ impl World {
         let uuid = Uuid([text.as_bytes()[0]; 16]);
         let known = node.peers.iter().map(|(n, (life, number))| (n.clone(), *life, *number)).collect();
         let (generation, chance, unstopped) = (Generation(node.generation), node.chance, node.unstopped.clone());
-        let identity = Identity { uuid, generation, chance, known, unstopped, agreed: Default::default() };
+        let identity = Identity {
+            uuid,
+            generation,
+            chance,
+            known,
+            unstopped,
+            agreed: Default::default(),
+            rights: Default::default(),
+        };
         node.core = Some(Cluster::new(settings, identity, now));
         let (carrier, runs, lasts) = (node.carrier, node.runs, node.lasts);
         for link in self.links {

@@ -48,6 +48,10 @@ pub(crate) enum Doubt {
     LeftAlone { silent: NodeName, by: NodeName },
     /// It fell silent while the nodes went from one rule to another.
     BetweenRules { silent: NodeName },
+    /// Its data have a copy, and this node has not the right to go on alone. No reason while it is on its way.
+    NoRight { why: Option<String> },
+    /// Silent, and not switched off yet. No reason while that is under way.
+    Unfenced { silent: NodeName, why: Option<String> },
     /// Its frames arrive and cannot be believed, and nothing says that it does not have the group.
     Unread { node: NodeName, why: Refusal },
     /// Silent, or without a word for this group; and the wire is being asked who has the addresses.
@@ -72,6 +76,8 @@ impl Doubt {
                 | Doubt::NotHeardSinceStall { .. }
                 | Doubt::AsksWire
                 | Doubt::AsksVoice
+                | Doubt::NoRight { why: None }
+                | Doubt::Unfenced { why: None, .. }
                 | Doubt::TakenOnce { .. }
                 | Doubt::JustReconnected { .. }
                 | Doubt::JustMaintained { .. }
@@ -131,6 +137,9 @@ impl fmt::Display for Doubt {
                 write!(f, "{}, on {by}", unseconded(silent, "it was left to serve alone"))
             }
             Doubt::BetweenRules { silent } => f.write_str(&unseconded(silent, "it may still go by the third voice")),
+            Doubt::NoRight { why } => f.write_str(why.as_deref().unwrap_or("the right to its data is being asked for")),
+            Doubt::Unfenced { why: Some(why), .. } => f.write_str(why),
+            Doubt::Unfenced { silent, .. } => write!(f, "{silent} is being switched off"),
             Doubt::Unread { node, why } => f.write_str(&unbelieved(node, *why)),
             Doubt::AsksWire => f.write_str("the wire is being asked who has the address"),
             Doubt::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),

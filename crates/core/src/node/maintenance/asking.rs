@@ -215,7 +215,7 @@ impl Cluster {
     pub(crate) fn refuses_to_move(&self, ask: &Ask) -> Option<Answer> {
         let which = match ask {
             Ask::Standby { which } | Ask::Takeover { which } => orders::matching(self, *which, |_, _| true),
-            Ask::TakeoverNow => orders::matching(self, crate::Which::All, |_, _| true),
+            Ask::TakeoverNow | Ask::AcceptLoss => orders::matching(self, crate::Which::All, |_, _| true),
             Ask::Move { group, .. } => {
                 (0..self.groups.len()).filter(|index| self.groups[*index].settings.key == *group).collect()
             }

@@ -4,7 +4,10 @@
 use super::Errand;
 use crate::clock::{MS, SECOND};
 use crate::world::World;
-use systole_core::{Creation, Input, Made, Newest, Reply};
+use std::collections::BTreeMap;
+use systole_core::right::{Line, Right};
+use systole_core::vote::Seat;
+use systole_core::{Creation, GroupId, Input, Made, Newest, Reply};
 
 /// Hands gives a question up after this time.
 const DEADLINE_NS: u64 = 10 * SECOND;
@@ -16,11 +19,12 @@ pub(super) struct Folder {
     newest: Newest,
     /// Who made the newest number, and whether it counts the other node out.
     maker: Option<(usize, bool)>,
+    lines: BTreeMap<GroupId, Line>,
 }
 
 impl Folder {
     pub(super) fn marked(mark: u32) -> Folder {
-        Folder { newest: Newest { mark, number: 0 }, maker: None }
+        Folder { newest: Newest { mark, number: 0 }, maker: None, lines: BTreeMap::new() }
     }
 }
 
@@ -28,27 +32,51 @@ impl Folder {
 pub(crate) struct Request {
     hands_life: u64,
     until: u64,
-    create: Option<Creation>,
+    wish: Wish,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Wish {
+    Row(Option<Creation>),
+    /// A number of that copy.
+    Right(GroupId, u64),
 }
 
 impl World {
-    pub(crate) fn ask_folder(&mut self, node: usize, create: Option<Creation>) {
-        let request = Request { hands_life: self.nodes[node].hands_life, until: self.now + DEADLINE_NS, create };
+    pub(crate) fn ask_folder(&mut self, node: usize, wish: Wish) {
+        let request = Request { hands_life: self.nodes[node].hands_life, until: self.now + DEADLINE_NS, wish };
         let way = MS + self.way_to_witness();
         self.send_errand(node, way, Errand::Request(request));
     }
 
     pub(super) fn reach_folder(&mut self, node: usize, request: Request) {
-        let reply = |answer| Errand::Reply(request.hands_life, Input::Reply(Reply::Folder { answer }));
+        let reply = |reply| Errand::Reply(request.hands_life, Input::Reply(reply));
+        let failed = |why: &str| match request.wish {
+            Wish::Row(_) => Reply::Folder { answer: Err(why.into()) },
+            Wish::Right(copy, _) => Reply::Right { copy, line: None },
+        };
         if !self.reaches_witness(node) || self.random.chance(self.weather.loss) {
             let gives_up = self.now >= request.until || self.nodes[node].hands_life != request.hands_life;
-            let errand = if gives_up { reply(Err("it does not answer".into())) } else { Errand::Request(request) };
+            let errand = if gives_up { reply(failed("it does not answer")) } else { Errand::Request(request) };
             return self.send_errand(node, AGAIN_NS, errand);
         }
-        let answer = self.folder_answers(node, request.create);
+        let answer = match request.wish {
+            Wish::Row(create) => Reply::Folder { answer: self.folder_answers(node, create) },
+            Wish::Right(copy, number) => Reply::Right { copy, line: self.folder_grants(node, copy, number) },
+        };
         let lost = self.witness.ailments.mute > 0 && self.random.chance(500);
         let way = MS + self.way_to_witness();
-        self.send_errand(node, way, reply(if lost { Err("the connection broke".into()) } else { answer }));
+        self.send_errand(node, way, reply(if lost { failed("the connection broke") } else { answer }));
+    }
+
+    fn folder_grants(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, Line)> {
+        let seat = Seat::of(self.plan.name(node), &self.nodes[node].settings.nodes);
+        let folder = Some(&mut self.witness.folder).filter(|_| self.witness.ailments.full == 0)?;
+        let line = folder.lines.entry(copy).or_insert(Line::UNKNOWN);
+        if line.number < number {
+            *line = Line { number, right: Right::Of(seat) };
+        }
+        Some((folder.newest.mark, *line))
     }
 
     fn folder_answers(&mut self, node: usize, create: Option<Creation>) -> Result<(Newest, Made), String> {

@@ -22,7 +22,10 @@ use systole_sim::rehearse::{Level, NeverServed, Proposal, Stage, proposal};
 
 /// Some lines for people: first what holds now.
 fn line(Derived { level, means, missing, now }: &Derived) -> String {
-    let lack = |level: u8, missing: &str| format!("\n  missing for {}: {}", level + 1, clean(missing, 1000));
+    let lack = |level: u8, missing: &str| match level {
+        4 => String::new(),
+        _ => format!("\n  missing for {}: {}", level + 1, clean(missing, 1000)),
+    };
     let more = "(more: systole rehearse)";
     match now {
         Some(now) if now.level < *level => {
@@ -110,6 +113,7 @@ fn in_force(plan: &Plan, faults: Faults, run_dir: &Path) -> Result<ProtectionLev
     if faults.unwitnessed {
         left = left.unwitnessed();
     }
+    left.fence_tested = !faults.fence_untested;
     left.expire &= faults.fixed.is_empty();
     // With no link at all no level means anything, and status says that already.
     let now = if faults == Faults::default() || left.links.is_empty() { None } else { remembered(run_dir, &left).ok() };

@@ -128,6 +128,7 @@ pub(super) fn of_level(level: &Level, proposal: Option<&Proposal>) -> String {
     let mut text = format!("Protection level {} of 4: {}.\n", level.number, level.means);
     let because = clean(&level.because, 1000);
     let _ = match level.number {
+        4 => Ok(()),
         2.. => writeln!(text, "Not higher: {because}."),
         number => writeln!(text, "Not {}: {because}.", number + 1),
     };

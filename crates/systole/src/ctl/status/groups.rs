@@ -5,6 +5,7 @@ use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, aligned, paint, plain};
 use crate::text::clean;
 use crate::verdict::{joined, since};
 use std::fmt::Write as _;
+use systole_core::right::Arbiter;
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, Status, Warmth};
 
@@ -30,6 +31,7 @@ pub fn groups(out: &mut String, status: &Status, now_ms: u64, colour: bool) {
             let _ = writeln!(notes, "    {}", paint(&clean(&group.why, 1000), DIM, colour));
         }
         warm(&mut notes, group, status, colour);
+        copy(&mut notes, group, colour);
         let alike = |row: &&mut Row<'_>| {
             row.cells == cells && row.notes == notes && age(row.groups[0]).abs_diff(age(group)) < TOGETHER_MS
         };
@@ -95,6 +97,7 @@ fn cells(group: &GroupStatus, status: &Status) -> [Cell; 3] {
         ClaimState::Stopping => plain("stopping here", YELLOW),
         ClaimState::Blocked => plain("may still run here", RED),
         _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => plain("does not lead", DIM),
+        _ if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("outdated here", YELLOW),
         _ => fitness(group.fitness, group.owners.contains(&status.node)),
     };
     [owner, plain(&home, DIM), here]
@@ -122,6 +125,25 @@ fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
     let words: Vec<String> =
         all.map(|(name, word, tone)| format!("{}: {}", clean(&name, 200), paint(word, tone, colour))).collect();
     let _ = writeln!(out, "    {} {}", paint("warm on every node:", DIM, colour), words.join(", "));
+}
+
+/// How its two copies stand, on a line of its own.
+fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
+    let Some(copy) = &group.copy else { return };
+    let stands = match (copy.complete, copy.behind_bytes) {
+        (true, _) => paint("complete on both nodes", GREEN, colour),
+        (false, Some(bytes)) => paint(&format!("{} kB apart", bytes.div_ceil(1000)), YELLOW, colour),
+        (false, None) => paint("not connected", RED, colour),
+    };
+    let right = match (&copy.right, copy.arbiter) {
+        (Some(node), _) => format!("{node} may go on alone"),
+        (None, Arbiter::Witness(_)) => "the witness says who may go on alone".to_owned(),
+        (None, Arbiter::Fence) => "who has switched the other one off may go on alone".to_owned(),
+        (None, Arbiter::Silence) => "each may go on alone".to_owned(),
+        (None, Arbiter::Nobody) => "nobody may go on alone".to_owned(),
+    };
+    let trouble = copy.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
+    let _ = writeln!(out, "    {} {stands}; {right} (right {}){trouble}", paint("copies:", DIM, colour), copy.number);
 }
 
 /// Whether this node could take it; of no interest where it runs and is well.

@@ -63,6 +63,8 @@ fn groups(page: &mut Page, seen: &Seen) {
         "1 where this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
+    let copies = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.copy.as_ref()?.complete))));
+    page.gauge("systole_group_copy_complete", "1 while both copies of the group have every confirmed write", copies);
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let blind =
         seen.not_watched().filter_map(|one| Some((vec![("group", key(one.group)?), ("service", &one.service)], 1)));

@@ -13,6 +13,7 @@ pub mod startable;
 pub mod systemd;
 mod trust;
 
+use crate::hands::copy::Half;
 use crate::hands::native::apache::Apache;
 use crate::machine::family::Leftover;
 use environment::Environment;
@@ -135,6 +136,8 @@ pub struct Agent {
     own: Watching,
     /// What they say of all.
     usual: Watching,
+    /// Where its data have a copy on each node.
+    pub copy: Option<Half>,
 }
 
 #[derive(Debug)]
@@ -168,6 +171,7 @@ impl Agent {
             limits: None,
             own: resource.watching.clone(),
             usual: Watching::default(),
+            copy: None,
         })
     }
 
@@ -312,12 +316,16 @@ impl Agent {
 
     pub async fn status(&self, turn: &Turn) -> State {
         let limits = self.limits().await;
-        match &self.kind {
+        let state = match &self.kind {
             Kind::Script(script) => script.status(&limits, turn).await,
             Kind::Ocf(ocf) => ocf.status(&limits, turn).await,
             Kind::Systemd(unit) => unit.status(&limits).await,
             Kind::Apache(apache) => apache.status().await,
+        };
+        if let (Some(copy), State::Running | State::Stopped) = (&self.copy, &state) {
+            copy.writes(state == State::Running);
         }
+        state
     }
 
     /// # Errors
@@ -332,6 +340,10 @@ impl Agent {
     }
 
     async fn act(&self, action: Action, limits: Limits, turn: &Turn) -> Result<Started, Failure> {
+        let _busy = match &self.copy {
+            Some(copy) => Some(copy.hold().await),
+            None => None,
+        };
         let begun = Instant::now();
         let done = match &self.kind {
             Kind::Script(script) => script.act(action, &limits, turn).await,
@@ -340,6 +352,7 @@ impl Agent {
             Kind::Apache(apache) if action == Action::Stop => apache.stop(limits.stop).await,
             Kind::Apache(apache) => apache.start(limits.start, turn).await,
         };
+        self.copy.iter().for_each(|copy| copy.writes(action == Action::Start && done.is_ok()));
         match done {
             Err(why) if begun.elapsed() >= action.limit(&limits) => Err(self.late(action, why).await),
             done => done,

@@ -66,7 +66,9 @@ impl Desk {
                 known.cloned().ok_or_else(|| format!("no node is called {node}; the nodes are {}", all.join(", ")))?;
         }
         let groups = match &mut ask {
-            Ask::Move { group, .. } | Ask::Cleanup { group: Some(group) } => std::slice::from_mut(group),
+            Ask::Move { group, .. } | Ask::Outdate { group } | Ask::Cleanup { group: Some(group) } => {
+                std::slice::from_mut(group)
+            }
             Ask::Maintain { groups, .. } => groups,
             _ => &mut [],
         };

@@ -5,6 +5,7 @@ use super::Surroundings;
 use crate::hands::agent::Agent;
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::systemd::Bus;
+use crate::hands::copy::Copies;
 use crate::hands::native::mailto::MailTo;
 use std::sync::Arc;
 use systole_config::address::AddressSpec;
@@ -65,12 +66,16 @@ pub fn of_group(
     environment: &Arc<Environment>,
     bus: &Bus,
     around: &Surroundings,
+    copies: Option<&Copies>,
 ) -> Vec<Member> {
     let (me, usual) = (configuration.core.me.as_str(), &configuration.watching);
     let settings = configuration.core.groups.iter().find(|settings| settings.id == group.id);
     let retries = settings.map(|settings| settings.retries).unwrap_or_default();
     let one = |resource: &Resource| match (&resource.kind, Agent::new(resource, &group.key, environment, bus)) {
-        (_, Some(agent)) => Member::Agent(Box::new(agent.configured(usual, retries, around.limits))),
+        (_, Some(mut agent)) => {
+            agent.copy = copies.and_then(|copies| copies.half(&resource.word));
+            Member::Agent(Box::new(agent.configured(usual, retries, around.limits)))
+        }
         (ResourceKind::MailTo, None) => {
             Member::Mail(MailTo::new(&resource.arguments, &group.key, me, around.mailer.clone()))
         }

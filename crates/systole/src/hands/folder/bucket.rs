@@ -46,6 +46,8 @@ impl Bucket {
     }
 
     pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, String> {
+        let row =
+            if let Verb::Create { copy: Some(copy), .. } = verb { format!("right.{copy}.") } else { String::new() };
         let (mut names, ours) = match verb {
             Verb::Look { name, .. } => {
                 let name = &format!("try.{name}");
@@ -59,9 +61,10 @@ impl Bucket {
                 removed.body()?;
                 (self.names(&list.body()?)?, None)
             }
-            Verb::Create { name, word, text } => {
-                let inside = format!("{word} {text}\n");
-                let [claimed, list] = self.send([Request::Create { name, inside: &inside }, Request::List]).await?;
+            Verb::Create { name, word, text, .. } => {
+                let (name, inside) = (format!("{row}{name}"), format!("{word} {text}\n"));
+                let [claimed, list] =
+                    self.send([Request::Create { name: &name, inside: &inside }, Request::List]).await?;
                 let ours = claimed.created()?.then_some((name, inside));
                 (self.names(&list.body()?)?, ours)
             }
@@ -71,15 +74,16 @@ impl Bucket {
             let [marked] = self.send([Request::Create { name: &format!("mark.{word}"), inside: "" }]).await?;
             mark = marked.created()?.then(|| word.clone());
         }
-        names.retain(|name| is_digits(name));
+        names.retain(|name| name.strip_prefix(&row).is_some_and(is_digits));
         let newest = names.last().cloned().unwrap_or_default();
         let inside = match ours {
-            Some((name, inside)) if *name == newest => inside,
+            Some((name, inside)) if name == newest => inside,
             _ if newest.is_empty() => String::new(),
             _ => self.send([Request::Read(&newest)]).await.and_then(|[read]| read.body())?,
         };
         names.truncate(names.len().saturating_sub(KEPT).min(KEPT));
         self.stale = names;
+        let newest = newest.strip_prefix(&row).unwrap_or_default().to_owned();
         Ok(Listing { mark: mark.unwrap_or_default(), newest, inside })
     }
 

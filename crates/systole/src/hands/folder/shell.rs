@@ -26,12 +26,13 @@ fn script(path: &str, make: bool) -> String {
     format!(
         "exec 2>&1; export LC_ALL=C; d=[0-9][0-9][0-9]; d=$d$d$d$d; echo {READY}; \
          while read -r verb n word text; do case $n.$word in $d.$d) ({make}cd {path} || exit; \
-         if test \"$verb\" = create; then \
+         row=; case $verb in right.$d) row=$verb.; verb=create;; esac; \
+         if test \"$verb\" = create; then n=$row$n; \
          if e=$(mkdir $n 2>&1); then echo \"$word $text\" >$n/by; else test -d $n || echo \"$e\"; fi; else \
          rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo twice; echo $word >try.$n/by; rm -rf try.$n; \
          set -- mark.$d; test -d $1 || mkdir mark.$word; fi; \
-         set -- mark.$d; mark=$1; set -- $d; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
-         shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo \"= $mark $1 $text\");; esac; echo .; done"
+         set -- mark.$d; mark=$1; set -- $row$d; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
+         shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo \"= $mark ${{1#$row}} $text\");; esac; echo .; done"
     )
 }
 
@@ -153,7 +154,8 @@ impl Process {
     async fn ask(&mut self, verb: &Verb) -> Result<Result<Listing, String>, String> {
         let question = match verb {
             Verb::Look { name, word } => format!("look {name} {word}\n"),
-            Verb::Create { name, word, text } => format!("create {name} {word} {text}\n"),
+            Verb::Create { copy: None, name, word, text } => format!("create {name} {word} {text}\n"),
+            Verb::Create { copy: Some(copy), name, word, text } => format!("right.{copy} {name} {word} {text}\n"),
         };
         if let Some(input) = &mut self.child.stdin {
             // If it has ended, its last words say why.

@@ -36,6 +36,30 @@ async fn each_number_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
     assert_eq!(beta.ask(None).await.unwrap().0, Newest { number: 19, ..empty.0 });
 }
 
+async fn each_right_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
+    let (before, nodes) = (alpha.ask(None).await.unwrap(), [beta.me.clone(), alpha.me.clone()]);
+    let line = |number, seat| Ok((before.0.mark, Line { number, right: Right::Of(Seat(seat)) }));
+    assert_eq!(beta.ask_right(GroupId(7), 3, &nodes).await, line(3, 1));
+    assert_eq!(alpha.ask_right(GroupId(7), 3, &nodes).await, line(3, 1));
+    assert_eq!(beta.ask_right(GroupId(7), 3, &nodes).await, line(3, 1), "an answer that was lost is given again");
+    assert_eq!(alpha.ask_right(GroupId(8), 1, &nodes).await, line(1, 0), "another copy has another row");
+    for number in 4..14 {
+        assert_eq!(alpha.ask_right(GroupId(7), number, &nodes).await, line(number, 0));
+    }
+    assert_eq!(beta.ask_right(GroupId(7), 4, &nodes).await, line(13, 0), "a number that was removed wins nothing");
+    assert_eq!(alpha.ask(None).await, Ok(before), "the row of the lease is not touched");
+}
+
+#[tokio::test]
+async fn a_mounted_folder_gives_each_right_away_once() {
+    let place = tempfile::tempdir().unwrap();
+    let mut nodes = mounted(place.path());
+    each_right_is_given_away_once(&mut nodes).await;
+    std::fs::create_dir(place.path().join("right.000000000007.000000000020")).unwrap();
+    let names = [nodes[0].me.clone()];
+    assert!(nodes[0].ask_right(GroupId(7), 20, &names).await.is_err(), "a number without a name is nobody's");
+}
+
 #[tokio::test]
 async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
     let place = tempfile::tempdir().unwrap();
@@ -117,6 +141,7 @@ fn an_object_store_gives_each_number_away_once() {
         assert!(why().await.starts_with("it answers 404 (NoSuchBucket"));
         assert!(put("shop").unwrap().status.success());
         each_number_is_given_away_once(&mut nodes).await;
+        each_right_is_given_away_once(&mut nodes).await;
     });
 }
 

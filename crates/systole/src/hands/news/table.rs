@@ -6,7 +6,7 @@ use super::{Names, Row, Weight};
 use crate::bridge::Level;
 use crate::time::{seconds, span};
 use systole_core::Event::{self, *};
-use systole_core::output::{GroupChange::*, MaintenanceStep::*, StandbyStep};
+use systole_core::output::{CopyChange, FenceStep, GroupChange::*, MaintenanceStep::*, StandbyStep};
 use systole_core::{Assertion, NodeState, Refusal, Rule, Wire};
 
 /// A row is a pattern, names for its sentences, any number of `log LEVEL "line"`, and at most one `tell WEIGHT "sentence"`.
@@ -145,6 +145,29 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
     StandsBack { over: true } =>
         log Info "Another voice answers: the addresses are back."
         tell Detail "a voice answers {me} again, and its addresses are back";
+
+    // Data.
+    Event::Copy { node, number, change: CopyChange::Began, .. } =>
+        log Info "{key} confirms writes alone until the copy on {node} follows (right {number})."
+        tell Detail "{name} confirms writes on {me} alone until the copy on {node} follows";
+    Event::Copy { node, number, change: CopyChange::Alone, .. } =>
+        log Warn "{key} has lost its copy on {node}, and confirms writes alone (right {number})."
+        tell Trouble "{name} has lost its copy on {node}: {me} goes on alone, and {node} cannot take over";
+    Event::Copy { node, change: CopyChange::Complete, .. } =>
+        log Info "The copy of {key} on {node} is complete."
+        tell Detail "the copy of {name} on {node} is complete";
+    Event::Copy { node, number, change: CopyChange::Overridden, .. } =>
+        log Crit "{node} has seized the right to the data of {key} (right {number}): what was confirmed here alone is missing there."
+        tell Trouble "{node} has taken {name} without what {me} had confirmed alone";
+    Fence { node, step: FenceStep::Shooting } =>
+        log Warn "Resetting node {node} (it is silent, and is switched off before anything is taken from it)"
+        tell News "{me} switches {node} off";
+    Fence { node, step: FenceStep::Off } =>
+        log Info "node {node} now reset (its fence says that it is off)"
+        tell Detail "the fence of {node} says that it is off";
+    Fence { node, step: FenceStep::Failed { why } } =>
+        log Error "Host {node} not reset! ({why}; it is tried again)"
+        tell Trouble "{node} could not be switched off, so nothing is taken from it: {why}";
 
     // Beside a Heartbeat. It names the numbers around a hole, not those in it.
     PacketsLost { node, first, last },

@@ -4,7 +4,7 @@
 mod empty;
 
 use super::entries;
-use crate::machine::scripts::cannot_answer;
+use crate::machine::scripts::{cannot_answer, is_copy};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,8 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
         scripts(&provider).into_keys().map(move |agent| (name.clone(), agent))
     });
     let (resource_d, lsb) = (scripts(&configuration.join("resource.d")), scripts(Path::new("/etc/init.d")));
+    let shipped = shipped().map(|directory| scripts(&directory)).unwrap_or_default();
+    let copies = resource_d.values().chain(shipped.values()).filter(|path| is_copy(path)).cloned().collect();
     let is_written = |unit: &str| unit.split(['@', '.']).next().is_some_and(|name| written.contains(name));
     let deaf = resource_d.values().chain(lsb.values()).filter(|path| cannot_answer(path)).cloned().collect();
     let Units { usable, masked } = units(UNIT_DIRECTORIES.map(Path::new));
@@ -40,6 +42,8 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
     aliases.extend(asleep(&unknown, UNIT_DIRECTORIES.map(Path::new)));
     Catalogue {
         resource_d,
+        shipped,
+        copies,
         lsb,
         deaf,
         empty: usable.iter().filter(|unit| is_written(unit) && empty::is(unit, Path::new("/"))).cloned().collect(),
@@ -49,6 +53,11 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
         systemd_runs: Path::new("/run/systemd/system").is_dir(),
         ocf: ocf.collect(),
     }
+}
+
+/// Beside the program, wherever that is installed.
+fn shipped() -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/systole/resource.d"))
 }
 
 /// Services that are started at boot, without `.service`.

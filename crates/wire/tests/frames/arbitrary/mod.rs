@@ -116,6 +116,7 @@ fn beats() -> impl Strategy<Value = Beat> {
         hears,
         claims,
         vote: None,
+        copies: Vec::new(),
     })
 }
 

@@ -17,6 +17,7 @@ fn identity(chance: u32) -> Identity {
         known: vec![],
         unstopped: Default::default(),
         agreed: Default::default(),
+        rights: Default::default(),
     }
 }
 
@@ -32,6 +33,7 @@ fn home(chance: u32) -> Beside {
         once: false,
         warm: false,
         follows: false,
+        copy: None,
     };
     Beside::of(crate::Settings { groups: vec![group], ..settings() }, identity(chance))
 }

@@ -42,6 +42,7 @@ pub fn settings() -> Settings {
         deadping: std::time::Duration::from_secs(10),
         digest: 7,
         third: None,
+        fenced: Vec::new(),
     }
 }
 
@@ -58,6 +59,7 @@ impl Beside {
             known: vec![],
             unstopped: Default::default(),
             agreed: Default::default(),
+            rights: Default::default(),
         })
     }
 

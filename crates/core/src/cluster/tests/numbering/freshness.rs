@@ -15,6 +15,7 @@ fn known(life: u64, number: u64) -> Beside {
         known,
         unstopped: Default::default(),
         agreed: Default::default(),
+        rights: Default::default(),
     })
 }
 

@@ -279,6 +279,7 @@ fn behind_the_last_life_of_all_no_number_is_said_twice() {
         known: vec![],
         unstopped: Default::default(),
         agreed: Default::default(),
+        rights: Default::default(),
     });
     let hears = Hears { node: name("b"), generation: Generation(u64::MAX), sequence: Sequence(u64::MAX) };
     let beat = Beat { version: 1, configuration: 7, hears: vec![hears], ..Beat::default() };

@@ -113,7 +113,7 @@ fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_
         key: "a-other".into(),
         ..b.core.groups[0].settings.clone()
     };
-    b.core.groups.push(crate::group::Group::new(other, b.core.clock.now));
+    b.core.groups.push(crate::group::Group::new(other, None, b.core.clock.now));
     b.input(Input::HandsDown);
     let found = [
         (THEIRS, crate::Condition::Running),

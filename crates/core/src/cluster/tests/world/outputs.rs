@@ -29,7 +29,11 @@ impl World {
             Output::Tell(event) => self.nodes.get_mut(me).unwrap().events.push((now, event)),
             Output::Answer { id, answer } => self.nodes.get_mut(me).unwrap().answers.push((id, answer)),
             Output::RememberPause { pause } => self.nodes.get_mut(me).unwrap().paused = Some((now, pause)),
-            Output::RememberRule { .. } | Output::Withhold { .. } | Output::Question(Question::Folder { .. }) => {
+            Output::RememberRule { .. }
+            | Output::RememberRights { .. }
+            | Output::Steer { .. }
+            | Output::Withhold { .. }
+            | Output::Question(Question::Folder { .. } | Question::Right { .. } | Question::Fence { .. }) => {
                 panic!("{me}: this world has no third voice")
             }
             Output::Remember { generation } => self.nodes.get_mut(me).unwrap().remembered = generation.0,

@@ -1,0 +1,60 @@
+//! Copies of data: which words are one, and what is said of them.
+
+use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
+use systole_config::{Reading, ResourceKind, read};
+
+const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
+const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
+
+fn reading(more: &str, line: &str) -> Reading {
+    let mut around = with_systemd(nico());
+    let shipped = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
+    around.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
+    around.catalogue.copies = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
+    around.catalogue.units.insert("drbd.service".into());
+    let (ha_cf, haresources) = (format!("{GOOD_HA_CF}{more}"), format!("dracofeu {line}\n"));
+    read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &around)
+}
+
+/// Whether its first group is a copy that takes the risk, and what is said of haresources.
+fn verdict(more: &str, line: &str) -> (Option<bool>, Vec<String>) {
+    let Reading { configuration, diagnostics, .. } = reading(more, line);
+    let said = diagnostics.iter().map(brief).filter(|said| said.contains(" haresources"));
+    let risk = configuration.and_then(|configuration| configuration.core.groups[0].copy).map(|copy| copy.risk);
+    (risk, said.map(|said| said.split(" haresources").take(1).collect()).collect())
+}
+
+#[test]
+fn a_copy_is_known_by_its_script_and_says_what_guards_it() {
+    let table: [(&str, &str, Option<bool>, &[&str]); 11] = [
+        (WITNESS, "postgresql-replica 192.168.1.237", Some(false), &[]),
+        (WITNESS, "drbd::r0 drbd::r1 192.168.1.237", Some(false), &[]),
+        ("", "drbd::r0", Some(false), &["warning no-arbiter"]),
+        ("", "drbd::r0\n#@ drbd: alone=yes", Some(true), &[]),
+        ("", "drbddisk::r0", None, &["warning goes-on-alone"]),
+        (DOPD, "drbddisk::r0", Some(true), &["warning goes-on-alone"]),
+        ("", "postfix\n#@ postfix: alone=yes", None, &["error bad-copy"]),
+        ("node third\n", "drbd::r0", None, &["error bad-copy"]),
+        (WITNESS, "postgresql-replica 192.168.1.237\n#@ warm=yes", None, &["error bad-copy"]),
+        (WITNESS, "postgresql-replica\n#@ follow=http://127.0.0.1:8008/primary", None, &["error bad-copy"]),
+        (WITNESS, "drbd", None, &[]),
+    ];
+    for (more, line, risk, said) in table {
+        assert_eq!(verdict(more, line), (risk, said.iter().map(|said| (*said).to_owned()).collect()), "{more}{line}");
+    }
+    let twice = verdict(WITNESS, "192.168.1.237 postgresql-replica\ndracofeu 192.168.1.238 postgresql-replica");
+    assert!(twice.1.contains(&"error bad-copy".to_owned()), "{twice:?}");
+}
+
+#[test]
+fn drbd_without_a_resource_stays_its_unit() {
+    let kind = |line| reading(WITNESS, line).configuration.unwrap().groups.remove(0).resources.remove(0).kind;
+    assert_eq!(kind("drbd"), ResourceKind::Systemd { unit: "drbd.service".into() });
+    assert_eq!(kind("drbd::r0"), ResourceKind::ResourceD { path: "/usr/lib/systole/resource.d/drbd".into() });
+}
+
+#[test]
+fn its_line_outlasts_a_new_first_word() {
+    let id = |line| reading(WITNESS, line).configuration.unwrap().core.groups[0].copy.unwrap().id;
+    assert_eq!(id("192.168.1.237 drbd::r0"), id("192.168.1.238 drbd::r0"));
+}

@@ -1,0 +1,171 @@
+//! Groups whose data have a copy on both nodes: what this node knows of each, and whether it may become the writer (decision 43).
+//! Not here: the words (right.rs). Without such a group nothing here ever changes.
+
+mod asking;
+#[cfg(test)]
+mod model;
+mod report;
+pub(crate) mod standing;
+mod steering;
+
+use crate::cluster::Cluster;
+use crate::group::safety::Doubt;
+use crate::input::AskId;
+use crate::names::GroupId;
+use crate::peer::Peer;
+use crate::right::{Asking, CopySettings, CopyWord, Fit, Line, Record, Records, Steer};
+use crate::time::Moment;
+use crate::vote::Seat;
+use serde::{Deserialize, Serialize};
+use standing::Standing;
+
+/// One copy on this node.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Replica {
+    settings: CopySettings,
+    standing: Standing,
+    /// When its record changed last.
+    changed: Moment,
+    /// The newest line of a witness, with its mark.
+    answer: Option<(u32, Line)>,
+    /// The question to a folder is under way, or may be put again then.
+    folder: Option<Moment>,
+    /// Nothing while hands has not been told.
+    steer: Option<Steer>,
+    serials: u64,
+    seen: Seen,
+    /// Handlers of the copy that wait for the right, each until its moment.
+    handlers: Vec<(AskId, Moment)>,
+    /// What a person has said with the takeover that is under way.
+    leave: Option<Leave>,
+    /// People were told that it goes on alone.
+    told_alone: bool,
+}
+
+/// What hands has reported.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct Seen {
+    writes: bool,
+    /// With the serial of the steer after which it was found.
+    fit: Option<(u64, Fit)>,
+    trouble: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Leave {
+    /// The other machine is off.
+    Off,
+    /// Whatever it has confirmed alone may be lost.
+    Loss,
+}
+
+/// The records on their way to the disk. Meanwhile no writer starts or goes on alone, and no other record is made.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) enum Shelf {
+    /// The hands of an earlier life may have written after this life had read, so they are written once more.
+    #[default]
+    Unconfirmed,
+    Writing(Records),
+    Written,
+}
+
+impl Replica {
+    pub(crate) fn new(settings: CopySettings, me: Seat, records: &Records, now: Moment) -> Replica {
+        Replica {
+            settings,
+            standing: Standing::booted(me, records.get(&settings.id).copied().unwrap_or(Record::UNKNOWN)),
+            changed: now,
+            answer: None,
+            folder: None,
+            steer: None,
+            serials: 0,
+            seen: Seen::default(),
+            handlers: Vec::new(),
+            leave: None,
+            told_alone: false,
+        }
+    }
+
+    pub(crate) fn word(&self) -> CopyWord {
+        self.standing.word(self.settings.id)
+    }
+
+    pub(crate) fn lose_hands(&mut self) {
+        (self.steer, self.folder, self.seen) = (None, None, Seen::default());
+    }
+
+    fn line(&self) -> Line {
+        self.standing.record.line
+    }
+
+    /// What that peer said last, dead or alive.
+    fn last_word(&self, peer: &Peer) -> Option<CopyWord> {
+        let beat = peer.life.beat.as_ref()?;
+        beat.copies.iter().find(|word| word.copy == self.settings.id && word.line.number < Line::NUMBER_MAX).copied()
+    }
+
+    /// Its word, while it is alive and has shown that it is no recording.
+    fn word_of(&self, peer: &Peer) -> Option<CopyWord> {
+        self.last_word(peer).filter(|_| peer.is_alive() && peer.life.proof.given)
+    }
+
+    /// `alone=yes` beside a node that knows no rights: an earlier version, or a Heartbeat.
+    fn is_unruled(&self, peer: &Peer) -> bool {
+        let speaks = peer.is_old() || peer.is_alive() && peer.life.beat.is_some();
+        self.settings.risk && speaks && self.last_word(peer).is_none()
+    }
+}
+
+impl Cluster {
+    /// The copy of a group, and the node that has the other one.
+    fn replica(&self, index: usize) -> Option<(&Replica, &Peer)> {
+        self.groups[index].copy.as_ref().zip(self.partner())
+    }
+
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.groups.iter().filter_map(|group| group.copy.as_ref())
+    }
+
+    fn replica_mut(&mut self, id: GroupId) -> Option<&mut Replica> {
+        self.groups.iter_mut().find(|group| group.settings.id == id)?.copy.as_mut()
+    }
+
+    /// The last doubt before a start.
+    pub(crate) fn right_to_start(&self, index: usize) -> Result<(), Doubt> {
+        let Some((copy, peer)) = self.replica(index) else { return Ok(()) };
+        let has = copy.standing.has_right() && matches!(self.shelf, Shelf::Written);
+        if has || copy.is_unruled(peer) { Ok(()) } else { Err(Doubt::NoRight { why: self.awaits_right(index) }) }
+    }
+
+    /// The other node has the right, so what runs here of that group must stop.
+    pub(crate) fn is_overruled(&self, index: usize) -> bool {
+        self.replica(index).is_some_and(|(copy, peer)| copy.standing.is_outdated() && !copy.is_unruled(peer))
+    }
+
+    /// This node could not get the right by asking for it.
+    pub(crate) fn is_outdated(&self, index: usize) -> bool {
+        let Some((copy, peer)) = self.replica(index) else { return false };
+        let group = &self.groups[index];
+        // The data lie on the home at first.
+        let begins = group.settings.home() == Some(&self.settings.me) || copy.settings.risk || !group.is_free();
+        let caught_up = copy.word_of(peer).is_some_and(|word| word.complete && word.line == copy.line());
+        let lacks = if copy.line().number == 0 {
+            let known = copy.word_of(peer).is_some_and(|word| word.line.number > 0);
+            !begins || known && copy.standing.record.asks == Asking::Nobody
+        } else {
+            copy.standing.is_outdated() && !caught_up
+        };
+        let overridden = copy.leave == Some(Leave::Loss) && !peer.holds(group.settings.id);
+        lacks && !overridden && !copy.is_unruled(peer)
+    }
+
+    /// With `takeover --now`. It counts for as long as that command is under way.
+    pub(crate) fn give_leave(&mut self, leave: Option<Leave>) {
+        self.groups.iter_mut().filter_map(|group| group.copy.as_mut()).for_each(|copy| copy.leave = leave);
+    }
+
+    /// A writer takes the pulse of the other machine, because it stands frozen from the moment at which that dies.
+    pub(crate) fn writes_with(&self, peer: &Peer) -> bool {
+        peer.is_alive() && self.groups.iter().any(|group| group.copy.is_some() && group.has_addresses())
+    }
+}

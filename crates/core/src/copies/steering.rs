@@ -1,0 +1,158 @@
+//! What the copy of this node is to do: confirm with the other one or alone, or follow. And what its reports are worth.
+//! Not here: the right (asking.rs), running the verbs (hands).
+
+use super::{Replica, Shelf};
+use crate::beat::Fitness;
+use crate::cluster::Cluster;
+use crate::input::{Answer, AskId};
+use crate::names::GroupId;
+use crate::output::{CopyChange, Output};
+use crate::peer::Peer;
+use crate::right::{Fit, Role, Sight, Steer};
+use std::time::Duration;
+
+/// A writer waits for a copy that is no further behind than this.
+const NEAR_BYTES: u64 = 16 << 20;
+/// A group that is being started stays with both copies for this long. If its start fails meanwhile, it can go back.
+const TRIAL: Duration = Duration::from_secs(1);
+/// A handler waits this long beyond deadtime. Then the copy stays frozen, and is let go when the right has come.
+const HANDLER_WAITS: Duration = Duration::from_secs(10);
+const HANDLERS_MAX: usize = 64;
+
+impl Replica {
+    fn role(&self) -> Role {
+        self.steer.unwrap_or_default().role
+    }
+
+    /// What was found since the newest steer was carried out.
+    pub(super) fn fit(&self) -> Option<Fit> {
+        self.seen.fit.filter(|(serial, _)| Some(*serial) == self.steer.map(|steer| steer.serial)).map(|(_, fit)| fit)
+    }
+
+    /// Its writes wait for a copy that does not come.
+    pub(super) fn is_apart(&self) -> bool {
+        self.seen.writes && self.seen.fit.is_some_and(|(_, fit)| fit > Fit::Behind(NEAR_BYTES))
+    }
+
+    /// A handler waits.
+    pub(super) fn is_asked(&self) -> bool {
+        !self.handlers.is_empty()
+    }
+
+    pub(super) fn is_alone(&self) -> bool {
+        self.role() == Role::Alone
+    }
+}
+
+impl Cluster {
+    pub(crate) fn sighted(&mut self, group: GroupId, Sight { serial, writes, fit }: Sight) {
+        let Some(Replica { seen, .. }) = self.replica_mut(group) else { return };
+        let before = seen.fit.filter(|_| seen.writes == writes);
+        (seen.writes, seen.fit) = (writes, fit.as_ref().ok().map(|fit| (serial, *fit)).or(before));
+        seen.trouble = fit.err();
+    }
+
+    /// Its machine is gone, or has just stopped answering.
+    pub(super) fn misses(&self, peer: &Peer) -> bool {
+        peer.is_gone() || self.first_sign(peer).is_some()
+    }
+
+    /// Should the writer go on alone? Not while it is on its way to the other node, which that would make outdated.
+    pub(super) fn is_troubled(&self, index: usize, copy: &Replica, peer: &Peer) -> bool {
+        let group = &self.groups[index];
+        let stays = group.hold().filter(|_| copy.seen.writes && self.fitness(index) != Fitness::NoCarrier);
+        let tried = |up: bool| up || self.clock.due(group.account.since + TRIAL);
+        copy.is_asked() && !group.is_stopping()
+            || stays.is_some_and(|hold| self.misses(peer) || copy.is_apart() && tried(hold.up))
+    }
+
+    pub(super) fn steer(&mut self, index: usize) {
+        let Some((copy, peer)) = self.replica(index) else { return };
+        let (role, mut standing) = (self.role(index, copy, peer), copy.standing);
+        // A node that has lost its disk may have lost its data with it.
+        let lags = copy.word_of(peer).is_some_and(|word| word.line.number + 1 < copy.line().number);
+        let both = if copy.seen.writes { role == Role::Both } else { self.groups[index].is_free() };
+        match copy.fit().filter(|_| role == copy.role()) {
+            _ if role == Role::Alone => _ = standing.go_alone(),
+            _ if lags => standing.complete = false,
+            Some(Fit::Complete) if both && standing.has_right() => standing.complete = true,
+            Some(Fit::Behind(_)) if copy.seen.writes => standing.complete = false,
+            _ => {}
+        }
+        let group = self.groups[index].settings.id;
+        let Some(copy) = &mut self.groups[index].copy else { return };
+        if std::mem::replace(&mut copy.standing, standing) != standing {
+            self.voice.speak_now();
+        }
+        if copy.steer.is_none() || role != copy.role() {
+            copy.serials += 1;
+            let steer = *copy.steer.insert(Steer { serial: copy.serials, role });
+            self.outbox.push(Output::Steer { group, steer });
+        }
+        let alone = role == Role::Alone || copy.told_alone && !standing.complete && standing.has_right();
+        if std::mem::replace(&mut copy.told_alone, alone) != alone && (alone || standing.complete) {
+            self.tell_of_copy(index, if alone { CopyChange::Alone } else { CopyChange::Complete });
+        }
+        self.answer_handlers(index, role == Role::Alone);
+    }
+
+    fn role(&self, index: usize, copy: &Replica, peer: &Peer) -> Role {
+        let (group, standing) = (&self.groups[index], &copy.standing);
+        if group.is_free() {
+            // A node that knows both copies to be complete may say so at any moment, and then nothing must be half made here.
+            let behind = copy.last_word(peer).is_some_and(|word| word.line == copy.line() && !word.complete);
+            let follows = standing.is_outdated() && behind && !self.is_maintained(group.settings.id);
+            return if follows { Role::Rejoin { aside: standing.record.aside } } else { Role::Watch };
+        }
+        let entitled = standing.has_right() || copy.is_unruled(peer);
+        let settled = matches!(self.shelf, Shelf::Written);
+        match (copy.role(), copy.fit()) {
+            (Role::Alone, _) if !entitled => Role::Watch,
+            (Role::Watch | Role::Both | Role::Abort, _)
+                if group.is_stopping() && (copy.is_apart() || copy.is_asked()) =>
+            {
+                Role::Abort
+            }
+            (Role::Abort, _) if !group.is_stopping() => Role::Watch,
+            (role, _) if self.is_troubled(index, copy, peer) => match role {
+                _ if entitled && settled => Role::Alone,
+                Role::Rejoin { .. } => Role::Watch,
+                role => role,
+            },
+            (_, Some(fit)) if copy.seen.writes && fit <= Fit::Behind(NEAR_BYTES) && group.hold().is_some() => {
+                Role::Both
+            }
+            (Role::Rejoin { .. }, _) => Role::Watch,
+            (role, _) => role,
+        }
+    }
+
+    /// The copy has lost the other one, stands frozen, and asks by itself whether it may go on.
+    pub(crate) fn asked_to_outdate(&mut self, id: AskId, key: &str) -> Option<Answer> {
+        let until = self.clock.now + self.deadtime() + HANDLER_WAITS;
+        let refused = |why: String| Some(Answer::Refused { why });
+        let group = self.groups.iter_mut().find(|group| group.settings.key == key);
+        let Some((free, copy)) = group.and_then(|group| Some((group.is_free(), group.copy.as_mut()?))) else {
+            return refused(format!("no group {key} has a copy here"));
+        };
+        if free || copy.handlers.len() >= HANDLERS_MAX {
+            return refused(format!("{} is not the writer of {key}", self.settings.me));
+        }
+        copy.handlers.push((id, until));
+        None
+    }
+
+    fn answer_handlers(&mut self, index: usize, alone: bool) {
+        if !self.groups[index].copy.as_ref().is_some_and(Replica::is_asked) {
+            return;
+        }
+        let why = self.awaits_right(index).unwrap_or_else(|| "the right has not come".to_owned());
+        let over = self.groups[index].is_free() || self.groups[index].is_stopping() || self.is_overruled(index);
+        let Some(copy) = &mut self.groups[index].copy else { return };
+        for (id, _) in copy.handlers.extract_if(.., |(_, until)| alone || over || self.clock.due(*until)) {
+            let said = format!("{} may go on alone", self.settings.me);
+            let answer = if alone { Answer::Done { said } } else { Answer::Refused { why: why.clone() } };
+            self.outbox.push(Output::Answer { id, answer });
+        }
+    }
+}

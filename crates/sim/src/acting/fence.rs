@@ -1,0 +1,60 @@
+//! The devices that switch machines off. They hang on the first network.
+//! Not here: when the cores use them.
+
+use crate::clock::SECOND;
+use crate::network::Medium;
+use crate::oracle::Invariant;
+use crate::world::{Happening, World};
+use systole_core::{Condition, Input, NodeName, Reply};
+
+/// A machine that was switched off and on again is back after this time.
+const BOOT: u64 = 30 * SECOND;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shot {
+    pub(crate) node: usize,
+    hands_life: u64,
+    at: usize,
+    shoot: bool,
+}
+
+impl World {
+    pub(crate) fn ask_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
+        let Some(at) = self.nodes.iter().position(|other| other.name == *victim) else { return };
+        let (hands_life, takes) = (self.nodes[node].hands_life, self.random.span(200, 2000));
+        self.push(self.now + takes, Happening::Fence(Shot { node, hands_life, at, shoot }));
+    }
+
+    pub(crate) fn end_shot(&mut self, Shot { node, hands_life, at, shoot }: Shot) {
+        if self.nodes[node].hands_life != hands_life {
+            return;
+        }
+        let network = self.links.iter().position(|(_, medium)| *medium == Medium::Lan);
+        let on = self.nodes[at].view.powered;
+        let off = match on {
+            _ if network.is_some_and(|link| !self.is_reached(node, link)) => Err("its device does not answer"),
+            false if self.plan.dark_boards => Err("its device is dark too"),
+            true if !shoot => Err("its device says that it is on"),
+            _ => Ok(()),
+        };
+        if on && off.is_ok() {
+            self.tell(|w| format!("{}: is switched off by {}", w.nodes[at].name, w.nodes[node].name));
+            self.power_cut(at, Some(BOOT));
+        }
+        let (victim, off) = (self.nodes[at].name.clone(), off.map_err(str::to_owned));
+        self.input(node, Input::Reply(Reply::Fenced { node: victim, off }));
+    }
+
+    /// D2: nothing without a copy is started while it runs on a machine with a fence.
+    pub(crate) fn judge_fenced(&mut self, index: usize, group: usize) {
+        let fenced = |other: &usize| self.nodes[index].settings.fenced.contains(&self.nodes[*other].name);
+        let runs = |other: &usize| self.nodes[*other].resources[group].found == Condition::Running;
+        let first = self.nodes[index].resources[group].found == Condition::Stopped;
+        let excused = self.plan.groups()[group].copy.is_some() || self.data[group].excused;
+        if first && !excused && (0..self.nodes.len()).filter(|other| *other != index).filter(fenced).any(|o| runs(&o)) {
+            let what =
+                format!("{} starts group {group}, which runs on a machine that is not off", self.nodes[index].name);
+            self.oracle.break_rule(Invariant::D2, self.now, what);
+        }
+    }
+}

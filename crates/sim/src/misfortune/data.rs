@@ -1,0 +1,32 @@
+//! Pairs whose data are guarded, under all misfortunes of other seeds.
+//! Not here: what copies and fences do (acting/).
+
+use super::draw;
+use crate::random::Random;
+use crate::script::{Act, Ending, Script, Trouble};
+
+/// The first group has a copy, or there are fences, or both. Three seeds in four harm no state directory, so that nothing excuses
+/// a lost write there.
+pub fn draw_data(seed: u64) -> Script {
+    let mut random = Random::new(seed ^ 0x6461_7461);
+    let mut script = draw(random.number());
+    while script.plan.count() != 2 {
+        script = draw(random.number());
+    }
+    let (plan, fenced) = (&mut script.plan, random.chance(350));
+    if !fenced || random.chance(500) {
+        plan.give_copy(0, random.chance(100));
+    }
+    if fenced {
+        plan.give_fences(random.chance(300));
+    }
+    let harms = random.chance(250);
+    let keeps = |act: &Act| match act {
+        // With the key anybody can say that a copy is complete.
+        Act::Forge { .. } | Act::Trouble { trouble: Trouble::Clone { .. }, .. } => false,
+        Act::Harm { .. } | Act::Anew { .. } | Act::Trouble { trouble: Trouble::DiskUnreadable { .. }, .. } => harms,
+        _ => true,
+    };
+    script.acts.retain(|step| keeps(&step.act));
+    Script { ending: Ending::After { ms: 1000 }, ..script }
+}

@@ -1,0 +1,41 @@
+//! The file `rights` of a node, and the book of a witness machine: who may go on alone with which data.
+//! Not here: when they are written (core), and by whom (hands, witness).
+
+use super::forms::{sealed, unsealed};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use systole_core::GroupId;
+use systole_core::right::{Line, Record, Records};
+
+pub const RIGHTS: &str = "rights";
+
+/// One line of JSON, and its checksum.
+pub fn text(value: &impl Serialize) -> String {
+    sealed(&serde_json::to_string(value).unwrap_or_default())
+}
+
+pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_str(unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?).ok()
+}
+
+pub fn records(bytes: &[u8]) -> Option<Records> {
+    let records: Vec<(GroupId, Record)> = parse(bytes)?;
+    records.into_iter().map(|(id, record)| (record.line.number < Line::NUMBER_MAX).then_some((id, record))).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn it_is_read_as_it_was_written_and_each_damage_is_noticed() {
+    use systole_core::right::{Arbiter, Asking, Right};
+    let line = Line { number: 17, right: Right::Both(Arbiter::Witness(9)) };
+    let all = vec![(GroupId(7), Record { line, asks: Asking::Arbiter, aside: true })];
+    let text = text(&all).into_bytes();
+    let stored = br#"[[7,{"line":{"number":17,"right":{"both":{"witness":9}}},"asks":"arbiter","aside":true}]] "#;
+    assert!(text.starts_with(stored));
+    assert_eq!(records(&text), Some(all.into_iter().collect()));
+    for at in 0..text.len() {
+        let mut bytes = text.clone();
+        bytes[at] ^= 1;
+        assert_eq!((records(&bytes), records(&text[..at])), (None, None), "{at}");
+    }
+}

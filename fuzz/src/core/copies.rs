@@ -1,0 +1,51 @@
+//! What is said of copies and fences, out of bytes.
+//! Not here: all other inputs (inputs.rs).
+
+use super::scene::{KEYS, NAMES, name};
+use super::watch::Watch;
+use arbitrary::{Result, Unstructured};
+use systole_core::right::{Arbiter, Asking, CopyWord, Fit, Line, Record, Right, Sight};
+use systole_core::vote::Seat;
+use systole_core::{GroupId, Input, Reply};
+
+fn line(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<Line> {
+    let arbiter = *bytes.choose(&[Arbiter::Nobody, Arbiter::Witness(1), Arbiter::Fence, Arbiter::Silence])?;
+    let right = *bytes.choose(&[Right::Both(arbiter), Right::Of(Seat(0)), Right::Of(Seat(1))])?;
+    Ok(Line { number: *bytes.choose(numbers)?, right })
+}
+
+/// As a disk may have it.
+pub fn record(bytes: &mut Unstructured<'_>) -> Result<Record> {
+    let asks = *bytes.choose(&[Asking::Nobody, Asking::AsTaker, Asking::AsWriter, Asking::Arbiter])?;
+    Ok(Record { line: line(bytes, &[0, 1, 2, 3, Line::NUMBER_MAX - 1])?, asks, aside: bytes.arbitrary()? })
+}
+
+pub fn words(bytes: &mut Unstructured<'_>) -> Result<Vec<CopyWord>> {
+    let count = bytes.int_in_range(0..=KEYS.len())?;
+    let word = |key: &&str| {
+        let (line, asks) = (line(bytes, &[0, 1, 2, 3, 4, Line::NUMBER_MAX - 1, u64::MAX])?, record(bytes)?.asks);
+        Ok(CopyWord { copy: GroupId::of_key(key), line, asks, complete: bytes.arbitrary()? })
+    };
+    KEYS.iter().take(count).map(word).collect()
+}
+
+/// What hands reports.
+pub fn input(bytes: &mut Unstructured<'_>, watch: &Watch) -> Result<Input> {
+    let group = GroupId::of_key(bytes.choose(&KEYS)?);
+    Ok(match bytes.int_in_range(0..=5)? {
+        0 => Input::Reply(Reply::Right { copy: group, line: Some((1, line(bytes, &[1, 2, 3, 4, u64::MAX])?)) }),
+        1 => {
+            let off = if bytes.arbitrary()? { Ok(()) } else { Err("dark".to_owned()) };
+            Input::Reply(Reply::Fenced { node: name(NAMES[1]), off })
+        }
+        2 => {
+            let fit =
+                bytes.choose(&[Ok(Fit::Complete), Ok(Fit::Behind(0)), Ok(Fit::Unknown), Err(String::new())])?.clone();
+            Input::Sighted {
+                group,
+                sight: Sight { serial: bytes.int_in_range(0..=4)?, writes: bytes.arbitrary()?, fit },
+            }
+        }
+        _ => Input::RightsWritten { records: watch.records.clone() },
+    })
+}
