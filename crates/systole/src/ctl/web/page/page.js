@@ -9,7 +9,7 @@ const TIMEOUT = 4000;
 const STALE = 3000;
 const SIGNS = { fine: "✓", degraded: "!", down: "✕", unknown: "?" };
 // Only some commands take an argument. A name may be quoted or hold colons, and a sentence may end in one.
-const COMMAND = /\b((?:systemctl [a-z]+|systole (?:cleanup|maintenance|why)) (?:'[^']*'|"[^"]*"|[^\s,;()]*[^\s,;:().])|systole [a-z]+(?: --[a-z-]+)*)/;
+const COMMAND = /\b((?:systemctl [a-z]+(?: --now)?|systole (?:cleanup|maintenance|why|witness)) (?:'[^']*'|"[^"]*"|[^\s,;()]*[^\s,;:().])|systole [a-z]+(?: rotate)?(?: --[a-z-]+)*)/;
 
 const at = (id) => document.getElementById(id);
 let last = null;
@@ -68,11 +68,15 @@ const standing = (kind, tag, one) =>
   toned(one.tone, make(kind, make("b", one.name), make(`${tag} state`, one.state), make("p quiet", one.note)));
 const happened = (one) => make("li event", make("span quiet", make("p", one.time), make("p", one.node)), make("p", one.text));
 
+// A pair has its links between the two, and its witness below. Among more nodes, the links to one stand in its box.
 function nodes(all) {
   const box = (one) => standing("div node card", "p", one);
   const links = (one) => one.links.length && make("ul links", ...one.links.map((it) => toned(it.tone, make("li", it.text))));
-  if (all.length === 2) return make("div nodes pair", box(all[0]), links(all[0]) || links(all[1]) || make("div"), box(all[1]));
-  return all.length && make("div nodes", ...all.flatMap((one) => [box(one), links(one)]));
+  const linked = (one) => make("div card", standing("div node group", "span", one), links(one));
+  const [first, second, ...more] = all;
+  if (!second || more.some((one) => !one.state.startsWith("witness"))) return first && make("div nodes", ...all.map(linked));
+  const pair = make("div nodes pair", box(first), links(first) || links(second) || make("div"), box(second));
+  return make("div nodes", pair, ...more.map(linked));
 }
 
 // Word and headline are read out when they change. Times stand outside of them.
