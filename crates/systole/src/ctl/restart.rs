@@ -2,16 +2,17 @@
 //! Not here: what differs (changes.rs), what the other nodes are told (systole-core), what is done about it (hands).
 
 use super::ask::report;
-use super::client::{Client, Look, ReadKeys};
+use super::client::{Client, ClientError, Look, ReadKeys};
 use super::directories;
 use super::{changes, output};
 use crate::exit;
 use crate::machine::manager::Manager;
 use crate::machine::running;
 use crate::paths::Paths;
+use crate::witness::duties::Duties;
 use clap::Args;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 use systole_core::status::NodeStatus;
 use systole_core::{Ask, ClaimState, NodeName, Status};
@@ -90,11 +91,39 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
         Ok(change) => change,
         Err(code) => return code,
     };
+    // The daemon says what it is, as the files may have changed since it began.
+    if let Err(ClientError::Witness(_)) = Client::of(&now).ask(Look) {
+        return restart_witness(&now, &next);
+    }
     match changes::of_restart(&next) {
         Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
         Err(why) => return refused(&why),
     }
     renew(arguments.within, true, &now)
+}
+
+/// A witness holds nothing, so nobody has to wait for it. But it has no copy of its last good files.
+fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
+    // To anybody else its keys would seem to be wrong.
+    if !rustix::process::geteuid().is_root() {
+        return refused("only root may restart this witness: run this with sudo");
+    }
+    let mut read = Duties::below(next.config()).changes().into_iter();
+    if let Some((directory, _)) = read.find(|(_, duty)| matches!(duty, Some(Err(_)))) {
+        return refused(&format!(
+            "refused: the files in {} have errors, so this witness would not answer that pair again; see systole check",
+            directory.display()
+        ));
+    }
+    let Some(manager) = running::pid(&now.run_dir).and_then(Manager::of) else {
+        return refused("this machine is a witness, and no service manager runs it: end systoled, and start it again");
+    };
+    let words @ [program, arguments @ ..] = manager.command("restart");
+    match Command::new(program).args(arguments).status() {
+        Ok(status) if status.success() => output::tell("this witness was restarted; nothing moves by that\n", 0),
+        Ok(_) => refused(&format!("it was not restarted; look at: {}", manager.command("status").join(" "))),
+        Err(error) => refused(&format!("cannot run {}: {error}", words.join(" "))),
+    }
 }
 
 /// `systole reload`
