@@ -72,11 +72,11 @@ const happened = (one) => make("li event", make("span quiet", make("p", one.time
 function nodes(all) {
   const box = (one) => standing("div node card", "p", one);
   const links = (one) => one.links.length && make("ul links", ...one.links.map((it) => toned(it.tone, make("li", it.text))));
-  const linked = (one) => make("div card", standing("div node group", "span", one), links(one));
+  const linked = (one) => make("div card", standing("div node", "p", one), links(one));
   const [first, second, ...more] = all;
   if (!second || more.some((one) => !one.state.startsWith("witness"))) return first && make("div nodes", ...all.map(linked));
   const pair = make("div nodes pair", box(first), links(first) || links(second) || make("div"), box(second));
-  return make("div nodes", pair, ...more.map(linked));
+  return make("div nodes", pair, ...more.map((one) => standing("div node card group", "span", one)));
 }
 
 // Word and headline are read out when they change. Times stand outside of them.
