@@ -42,6 +42,9 @@ pub struct Configuration {
     /// `#@ witness`; that of a machine has its port.
     #[serde(default)]
     pub witness: Option<crate::extension::witness::Witness>,
+    /// The devices that this node uses against others, in the order in which they are tried, and those of others against it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fences: Vec<crate::Fence>,
     /// `#@ web`: where the page for browsers is served; each node has those addresses that are its own.
     #[serde(default)]
     pub web: Vec<SocketAddr>,

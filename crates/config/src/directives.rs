@@ -88,8 +88,8 @@ impl Directive {
         }
     }
 
-    /// Its line may hold a password.
-    pub fn hides_secrets(&self) -> bool {
+    /// Its line names a device that switches nodes off, and may hold a password.
+    pub fn fences(&self) -> bool {
         self.name.starts_with("stonith")
     }
 }
@@ -212,6 +212,18 @@ pub const DIRECTIVES: &[Directive] = &[
         "ping_group gw 192.168.1.1 192.168.1.2",
         "several hosts that count as one ping node: a name, then the hosts, of which one has to answer",
     ),
+    works(
+        "stonith",
+        Form::Line,
+        "stonith baytech /etc/ha.d/baytech",
+        "a plugin of cluster-glue and the file with its parameters: it resets a silent node before its groups are taken",
+    ),
+    works(
+        "stonith_host",
+        Form::Line,
+        "stonith_host * rps10 /dev/ttyS1 alpha 0",
+        "the same with the parameters in the line; only the host that is named uses it, with `*` every host",
+    ),
     missing(
         "respawn",
         Form::Line,
@@ -225,18 +237,6 @@ pub const DIRECTIVES: &[Directive] = &[
         "no helper programs are started, and no machine is rebooted when one ends",
     ),
     missing("quorum_server", Form::Line, "quorum_server arbiter", "no quorum server is asked"),
-    refused(
-        "stonith",
-        Form::Line,
-        "",
-        "fencing is not built yet, and running without it what was meant to run with it can destroy data on a shared disk. Take the line out only if the nodes share no disk",
-    ),
-    refused(
-        "stonith_host",
-        Form::Line,
-        "",
-        "fencing is not built yet, and running without it what was meant to run with it can destroy data on a shared disk. Take the line out only if the nodes share no disk",
-    ),
     refused(
         "hbaping",
         Form::Line,

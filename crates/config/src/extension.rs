@@ -1,6 +1,7 @@
 //! `#@` lines: words that Heartbeat takes for comments. `#@?` asks to skip what is not known.
 //! Not here: the table of the words (table.rs); what the words do: those few that exist are handed to the reader of the file.
 
+pub mod fence;
 mod name;
 pub mod notify;
 mod services;
@@ -60,6 +61,8 @@ pub(crate) enum HaCfWord {
     Notify(Vec<notify::Receiver>),
     /// `witness NAME|FOLDER`: the third voice of a pair.
     Witness(Spanned<witness::Witness>),
+    /// `fence NODE KIND NAME=VALUE...`: a device that switches that node off.
+    Fence(Box<fence::Said>),
     /// `monitor`, `timeout`, `retries`, `stop-fail`: for all services.
     Services(Box<Usual>),
 }
@@ -68,6 +71,7 @@ const PING: &str = "ping";
 const WEB: &str = "web";
 const NOTIFY: &str = "notify";
 const WITNESS: &str = "witness";
+const FENCE: &str = "fence";
 const PROFILE: &str = "profile";
 const FASTDEAD: &str = "fastdead";
 const FASTDEAD_MIN: Duration = Duration::from_millis(50);
@@ -97,6 +101,7 @@ pub(crate) fn ha_cf(page: Page<'_>, at: usize, rest: &[u8], found: &mut Vec<Diag
     match known.name {
         WEB => return web::ha_cf(page, values, found).map(HaCfWord::Web),
         WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfWord::Witness),
+        FENCE => return fence::ha_cf(page, word, values, found).map(|said| HaCfWord::Fence(said.into())),
         NOTIFY => return notify::ha_cf(page, word, values, found).map(HaCfWord::Notify),
         _ => {}
     }

@@ -6,9 +6,12 @@ pub(crate) mod media;
 mod pings;
 mod values;
 
+pub(crate) use values::truth;
+
 use crate::configuration::{Logging, Medium, PingNode, Realtime};
 use crate::diagnostic::{Diagnostic, Page, Severity, too_many};
 use crate::directives::{DIRECTIVES, Directive, Effect, Form, directive};
+use crate::extension::fence::{self, Said};
 use crate::extension::notify::Receiver;
 use crate::extension::witness::Witness;
 use crate::extension::{self, HaCfWord, Usual};
@@ -54,6 +57,8 @@ pub(crate) struct HaCf {
     pub fastdead: FastDead,
     /// `#@ witness`.
     pub witness: Option<Spanned<Witness>>,
+    /// `#@ fence`, `stonith` and `stonith_host`.
+    pub fences: Vec<Said>,
     /// The `udpport` in force.
     pub port: u16,
     /// `#@ web` and `#@ notify`, of all their lines.
@@ -83,6 +88,7 @@ pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagn
         profile: None,
         fastdead: FastDead::Auto,
         witness: None,
+        fences: Vec::new(),
         port: 694,
         web: Vec::new(),
         notify: Vec::new(),
@@ -90,15 +96,21 @@ pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagn
     };
     let given = BTreeMap::new();
     let mut parser = Parser { page, around, found, file, given, baud: 19200 };
-    let mut after_comment = false;
+    let (mut after_comment, mut before) = (false, None);
     for line in lines(page.text) {
         if too_many(page, parser.found) {
             break;
         }
+        if let Some(tail) = before.and_then(|before| fence::tail(page, before, line)) {
+            parser.found.push(tail);
+            continue;
+        }
         parser.line(line, after_comment);
+        before = Some(line);
         after_comment = line.is_comment() && line.extension().is_none();
     }
     parser.pings_are_no_nodes();
+    fence::hide(parser.found);
     parser.file
 }
 
@@ -123,6 +135,7 @@ impl Parser<'_> {
                 Some(HaCfWord::FastDead(fastdead)) => self.file.fastdead = fastdead,
                 Some(HaCfWord::PingGateway(word)) => self.ping_gateway(&word),
                 Some(HaCfWord::Witness(witness)) => self.witness(witness),
+                Some(HaCfWord::Fence(said)) => self.file.fences.push(*said),
                 Some(HaCfWord::Web(none)) if none.is_empty() => self.file.web.clear(),
                 Some(HaCfWord::Web(places)) => self.file.web.extend(places),
                 Some(HaCfWord::Notify(receivers)) => self.file.notify.extend(receivers),
@@ -238,6 +251,9 @@ impl Parser<'_> {
             return;
         }
         match directive.effect {
+            Effect::Works(_) if directive.fences() => {
+                self.file.fences.extend(fence::stonith(self.page, word, values.last().unwrap_or(word), self.found));
+            }
             Effect::Works(_) => self.value(directive, word, values),
             Effect::Needless(why) => {
                 if self.plausible(directive, values) {
@@ -263,12 +279,7 @@ impl Parser<'_> {
             return;
         }
         let message = format!("`{}` is refused", directive.name);
-        let page = self.page;
-        let diagnostic = if directive.hides_secrets() {
-            page.at_masked(Severity::Error, "refused", &word.span, message)
-        } else {
-            page.at(Severity::Error, "refused", &word.span, message)
-        };
+        let diagnostic = self.page.at(Severity::Error, "refused", &word.span, message);
         let diagnostic = diagnostic.label("this cannot be done here").note(instead);
         let example = if directive.example.is_empty() { None } else { Some(directive.example) };
         self.found.push(Diagnostic { suggestion: example.map(str::to_owned), ..diagnostic });

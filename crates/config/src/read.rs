@@ -10,7 +10,7 @@ use crate::groups::{self, Groups};
 use crate::ha_cf::{self, HaCf};
 use crate::sources::{SourceFile, Sources, path_of, plain};
 use crate::surroundings::Surroundings;
-use crate::{directory, fix, haresources, line, moving, nodes, profile, text, third, timing, typed};
+use crate::{directory, fence, fencing, fix, haresources, line, moving, nodes, profile, text, third, timing, typed};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -61,7 +61,10 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
         let page = Page { file: FileKind::Haresources, path: &file.path, text: &file.text };
         writable(page, file, &mut found);
         let entries = haresources::parse(page, &names, &around.catalogue, &mut found);
-        let guards = main.as_ref().map(|main| Guards { arbiter: main.file.witness.is_some(), dopd: main.file.dopd });
+        let guards = main.as_ref().map(|main| Guards {
+            arbiter: main.file.witness.is_some() || !main.file.fences.is_empty(),
+            dopd: main.file.dopd,
+        });
         groups::make(page, &entries, &names, guards.unwrap_or_default(), around, &mut found)
     });
     if let (Some(source), Some(Head { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
@@ -81,6 +84,7 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
         let page = Page { file: kind, path: &file.path, text: &file.text };
         found = found.into_iter().map(|d| if d.file == kind { typed::explain(page, d) } else { d }).collect();
     }
+    fence::hide(&mut found);
     fix::keep_names_apart(&mut found);
     found.sort_by_key(|d| (d.file, d.place.as_ref().map_or(0, |p| p.span.start)));
     let sound = !found.iter().any(|d| d.severity == Severity::Error);
@@ -151,6 +155,7 @@ fn head(source: &SourceFile, around: &Surroundings, found: &mut Vec<Diagnostic>)
         profile::check(page, &file, timing, around, found);
     }
     third::check(page, &file, timing.as_ref(), found);
+    fencing::check(source, &file.fences, (&nodes, me.as_ref()), around, found);
     let deadping = timing.map(|timing| timing::deadping(page, &file, &timing, found)).unwrap_or_default();
     Head { file, nodes, me, timing, deadping }
 }
@@ -204,6 +209,8 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
     let timing = timing.with_fastdead(file.fastdead);
     let media: Vec<_> = file.media.into_iter().map(|m| m.value).collect();
     let links = media.iter().map(|m| m.link()).collect();
+    let fences = fencing::of(&file.fences, &nodes, &me);
+    let fenced = nodes.iter().filter(|node| fences.iter().any(|fence| fence.node == **node)).cloned().collect();
     let core = Settings {
         me,
         nodes,
@@ -216,7 +223,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         pulse: true,
         deadping,
         third,
-        fenced: Vec::new(),
+        fenced,
         digest,
     };
     Some(Configuration {
@@ -233,6 +240,7 @@ fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
         profile: file.profile.map(|p| p.value),
         expire: file.expire,
         witness,
+        fences,
         web: file.web,
         notify: file.notify,
         watching: file.services.watching,

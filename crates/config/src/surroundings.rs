@@ -36,6 +36,8 @@ pub struct Surroundings {
     pub unresolved: bool,
     /// What is wrong with watchdog devices that ha.cf names, and what to do about it.
     pub watchdogs: BTreeMap<PathBuf, (String, String)>,
+    /// The permission bits of each of [`paths_of_fences`](crate::paths_of_fences) that could be looked for; nothing where it is missing.
+    pub modes: BTreeMap<PathBuf, Option<u32>>,
     /// The release of the kernel, if it refuses `pidfd_open`.
     pub old_kernel: Option<String>,
 }

@@ -198,7 +198,8 @@ fn spaced(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
     }
     let mut out = Zeroizing::new(Vec::with_capacity(text.len()));
     for line in text.split_inclusive(|byte| *byte == b'\n') {
-        let code = line.iter().position(|byte| *byte == b'#').unwrap_or(line.len());
+        let is_remark = |at: &usize| kind != FileKind::HaCf || !line[*at..].starts_with(b"#@");
+        let code = line.iter().position(|byte| *byte == b'#').filter(is_remark).unwrap_or(line.len());
         let (code, remark) = line.split_at(code);
         let (mut word, mut words) = (out.len(), 0);
         for (letter, byte) in letters(code) {

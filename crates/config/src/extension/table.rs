@@ -97,6 +97,12 @@ pub const EXTENSIONS: &[Extension] = &[
     ),
     free(
         Place::HaCf,
+        "fence",
+        "#@ fence alpha http off=http://plug/off is=http://plug/state expect=OFF",
+        "a device that switches this node off before its groups are taken: `http`, or an agent of fence-agents with its `NAME=VALUE`",
+    ),
+    free(
+        Place::HaCf,
         "web",
         "#@ web 192.168.1.1:6940 192.168.1.2:6940",
         "the page for browsers is served there, by a process without rights; a port alone, or nothing: for this machine only",

@@ -226,7 +226,7 @@ fn is_variable(name: &str) -> bool {
 }
 
 /// The booleans of ha.cf, case ignored.
-pub(super) fn truth(text: &str) -> Option<bool> {
+pub(crate) fn truth(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "y" | "1" => Some(true),
         "false" | "off" | "no" | "n" | "0" => Some(false),

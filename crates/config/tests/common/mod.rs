@@ -81,6 +81,7 @@ pub fn machine(uname: &str) -> Surroundings {
         unread: Vec::new(),
         unresolved: false,
         old_kernel: None,
+        modes: std::collections::BTreeMap::new(),
         watchdogs: std::collections::BTreeMap::new(),
         silences: std::collections::BTreeMap::new(),
     }

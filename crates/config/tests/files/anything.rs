@@ -65,6 +65,14 @@ const PIECES: &[&str] = &[
     "ocf:heartbeat:Filesystem",
     "IPaddr2:192.168.1.7",
     "stonith_host",
+    "stonith",
+    "*",
+    "#@ fence dracofeu ",
+    "http off=http://a is=http://a expect=OFF",
+    "fence_apc",
+    "password=",
+    "\"",
+    "@/a",
     "udpport",
 ];
 

@@ -125,7 +125,7 @@ fn faults_and_their_places() {
         ("crm on", &["error refused ha.cf:1:1"]),
         ("pacemaker respawn", &["error refused ha.cf:1:1"]),
         ("autojoin any", &["error refused ha.cf:1:1"]),
-        ("stonith_host * apc host user password", &["error refused ha.cf:1:1"]),
+        ("stonith_host * apc host user password", &["warning fence-secret-readable ha.cf:1:16"]),
         ("nice_failback on", &["warning old-name ha.cf:1:1"]),
         ("msgfmt xml", &["error bad-value ha.cf:1:8"]),
         ("#@ lease 10s", &["error unknown-extension ha.cf:1:4"]),

@@ -9,6 +9,7 @@ mod bounds;
 mod common;
 mod copies;
 mod directives;
+mod fence;
 mod haresources;
 mod mending;
 mod names;

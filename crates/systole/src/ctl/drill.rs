@@ -171,7 +171,7 @@ fn was_seen() -> bool {
     seen
 }
 
-fn yes(question: &str) -> bool {
+pub(super) fn yes(question: &str) -> bool {
     print!("{question} [y/N] ");
     let _ = std::io::stdout().flush();
     let mut answer = String::new();

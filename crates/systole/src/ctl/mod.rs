@@ -15,6 +15,7 @@ mod demo;
 mod diff;
 mod directories;
 mod drill;
+mod fence;
 mod history;
 mod keys;
 mod maintenance;
@@ -128,6 +129,10 @@ enum Command {
     ///
     /// Exit status: 4 the other node knows that it is outdated, 7 a witness, a fence or a person has spoken for it, 1 no right.
     OutdatePeer,
+    /// Try the devices that switch another node off
+    ///
+    /// Exit status: 0 they work, 1 refused or one does not, with the reason.
+    Fence(fence::FenceArgs),
     /// Show the lines of the configuration in which the other nodes differ from this one
     ///
     /// Exit status: 0 all the same, 1 some differ, 2 of some node it is not known, 3 no daemon runs here.
@@ -198,6 +203,7 @@ pub fn main() -> ExitCode {
         Command::Witness(arguments) => witness::run(&arguments, &paths),
         Command::Copy(arguments) => copy::run(&arguments, &paths),
         Command::OutdatePeer => copy::outdate_peer(&paths),
+        Command::Fence(arguments) => fence::run(&arguments, &paths),
         Command::Decode(arguments) => decode::main(&arguments, crate::files::keys::of_file),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),

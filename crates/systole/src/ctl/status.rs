@@ -1,6 +1,7 @@
 //! `systole status`: asks the daemon of this machine and shows what it knows.
 //! Not here: the verdict (verdict), the page for people (page).
 
+mod fences;
 mod groups;
 pub mod keys;
 mod page;
@@ -63,6 +64,7 @@ fn level(seen: &Seen, paths: &Paths) -> Result<ProtectionLevel, String> {
 /// The page, without the protection level.
 pub fn for_people(seen: &Seen, colour: bool) -> String {
     page::page(&seen.status, seen.age_ms, &seen.troubles(), seen.protection.as_ref(), colour)
+        + &fences::lines(&seen.fences, colour)
 }
 
 fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {

@@ -9,6 +9,7 @@ mod tests;
 use super::asks::{Known, Request};
 use super::comparing::Comparing;
 use super::decisions::Decisions;
+use super::fence::Tested;
 use super::found::Picture;
 use super::keys::Proves;
 use super::level::Leveller;
@@ -41,6 +42,7 @@ pub struct Beside {
     /// What frames prove.
     pub proves: Option<Arc<Proves>>,
     pub found: watch::Receiver<Picture>,
+    pub fences: Tested,
     /// For `systole diff`.
     pub comparing: Option<Arc<Comparing>>,
     /// For `systole drill`.
@@ -63,6 +65,7 @@ impl Beside {
         Beside {
             proves: None,
             found: watch::Sender::new(Picture::default()).subscribe(),
+            fences: Tested::default(),
             comparing: None,
             ways: None,
             decisions: None,

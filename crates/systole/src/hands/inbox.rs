@@ -7,6 +7,7 @@ use super::asides::Aside;
 use super::asks::{Asks, Request};
 use super::comparing::Comparing;
 use super::decisions::Decisions;
+use super::fence::Fences;
 use super::folder;
 use super::found::Picture;
 use super::history::History;
@@ -68,6 +69,7 @@ pub struct Inbox {
     pub rule: Rule,
     /// The way to the folder of `#@ witness`.
     pub folder: Option<Sender<folder::Errand>>,
+    pub fences: Fences,
     /// `None` once heart is gone.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub unfinished: Vec<u8>,
@@ -181,7 +183,7 @@ impl Inbox {
             ToHands::Pulse { node, links, addresses } => self.neighbours.take_pulse(node, links, addresses),
             ToHands::Folder { create } => self.ask_folder(folder::Errand::Row(create)),
             ToHands::Right { copy, number } => self.ask_folder(folder::Errand::Right { copy, number }),
-            ToHands::Fence { .. } => {}
+            ToHands::Fence { node, shoot } => self.fences.ask(node, shoot),
             ToHands::RememberRule(agreed) => self.rule.keep(agreed),
             ToHands::RememberRights(records) => self.rule.keep_rights(records),
             ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),

@@ -6,6 +6,7 @@ pub mod asides;
 pub mod control;
 pub mod copy;
 pub mod executor;
+pub mod fence;
 pub mod folder;
 pub mod found;
 pub mod hooks;
@@ -112,6 +113,7 @@ fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
     control::Beside {
         proves: Some(Arc::clone(&inbox.proves)),
         found: inbox.found.subscribe(),
+        fences: inbox.fences.tested(),
         comparing: Some(Arc::clone(&inbox.comparing)),
         ways: Some(inbox.notices.ways()),
         decisions: Some(Arc::clone(&inbox.decisions)),
@@ -331,6 +333,7 @@ fn sit_down(
         periods: periods::keeping(&begin.run_dir),
         rule: rule::Rule::new(begin, reporter),
         folder: folder::serve(&begin.configuration, to_heart.clone()),
+        fences: fence::Fences::start(&begin.configuration, &asker, reporter),
         record: record::Record::start(begin.record.clone(), reporter.clone()),
         bridge: Some(reading),
         unfinished: Vec::new(),

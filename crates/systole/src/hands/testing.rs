@@ -195,6 +195,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         notify: vec![],
         watching: systole_config::Watching::default(),
         witness: None,
+        fences: vec![],
     }
 }
 

@@ -65,6 +65,7 @@ pub fn begin(dir: &Path) -> Begin {
         notify: vec![],
         watching: systole_config::Watching::default(),
         witness: None,
+        fences: vec![],
     };
     let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));
     let life = (Uuid(*b"sixteen of bytes"), Generation(5));

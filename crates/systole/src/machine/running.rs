@@ -85,12 +85,13 @@ pub fn newer_files(paths: &Paths, pid: u32) -> Vec<String> {
 }
 
 /// Does the daemon run by ha.cf and haresources as they are? One that was copied with its time may be older than the daemon, and new
-/// to it all the same. Nothing where it has not written down by which it runs, as an earlier version.
+/// to it all the same. Nothing where it has not written down by which it runs, as an earlier version,
+/// or where this user may not read that.
 pub fn goes_by_these(paths: &Paths) -> Option<bool> {
     let read = |directory: PathBuf, name| fs::read(directory.join(name)).ok();
     let accepted = accepted::directory(&paths.state_dir);
     let same = |name| read(paths.config(), name) == read(accepted.clone(), name);
-    accepted.exists().then(|| ["ha.cf", "haresources"].into_iter().all(same))
+    read(accepted.clone(), "ha.cf").is_some().then(|| ["ha.cf", "haresources"].into_iter().all(same))
 }
 
 /// By the wall clock, to a hundredth of a second.

@@ -68,7 +68,16 @@ pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
         directory: fs::metadata(&directory).ok().map(|m| DirectoryFact { mode: m.mode() & 0o7777, uid: m.uid() }),
         unread: paths.unread(),
         watchdogs: watchdogs(&plain),
+        modes: systole_config::paths_of_fences(sources).into_iter().filter_map(mode).collect(),
         old_kernel: old_kernel(),
+    }
+}
+
+/// Nothing where this user may not look.
+fn mode(path: PathBuf) -> Option<(PathBuf, Option<u32>)> {
+    match fs::metadata(&path) {
+        Ok(facts) => Some((path, Some(facts.mode() & 0o7777))),
+        Err(error) => (error.kind() == ErrorKind::NotFound).then_some((path, None)),
     }
 }
 

@@ -4,6 +4,7 @@
 pub mod decision;
 mod delivered;
 mod detail;
+mod fencing;
 mod finding;
 mod history;
 pub mod level;
@@ -13,6 +14,7 @@ mod witnessing;
 
 pub use delivered::Delivered;
 pub use detail::{Detail, Fixed, LostRoute, NOT_WATCHED, Rival, Service, ServiceState};
+pub use fencing::Fencing;
 pub use finding::{FILES, Finding, Found};
 pub use history::{Entry, Story};
 pub use level::ProtectionLevel;
@@ -106,6 +108,9 @@ pub struct Told {
     /// Of the program that runs; the first ones do not say it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// Beside a status: the devices that switch other nodes off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fences: Vec<Fencing>,
     /// From a witness machine, beside its refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witnessing: Option<Vec<Witnessing>>,
@@ -126,6 +131,7 @@ impl Told {
             reply,
             no_level: None,
             witnessing: None,
+            fences: Vec::new(),
             protection,
             found,
             compared,

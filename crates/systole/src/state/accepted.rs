@@ -1,10 +1,10 @@
 //! Copies of the configuration that the daemon accepted. If a file is spoilt later, the administrator and the next daemon find the
-//! good one here. Only root may read the copy of authkeys, as the file itself.
+//! good one here. Only root may read the copy of authkeys, and that of an ha.cf with fence lines.
 //! Not here: whether a file is good (systole-config), by which a daemon starts (files.rs).
 
 use super::{Directory, Found, Store, Writer};
 use std::path::{Path, PathBuf};
-use systole_config::{SourceFile, Sources};
+use systole_config::{SourceFile, Sources, fence, plain_text};
 
 const AUTHKEYS: &str = "authkeys";
 /// Which machine accepted them: an image of its disk may run as another one.
@@ -37,7 +37,8 @@ pub fn keep_keys(state_dir: &Path, file: &SourceFile) -> Result<(), String> {
 
 fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
     let directory = directory(state_dir);
-    let place = if name == AUTHKEYS { Directory::of_secrets(&directory) } else { Directory::new(&directory) };
+    let secret = name == AUTHKEYS || fence::has_lines(&plain_text(text).unwrap_or_default());
+    let place = if secret { Directory::of_secrets(&directory) } else { Directory::new(&directory) };
     let store = Store::new(place, Writer::Heart);
     if matches!(store.read(name), Found::Bytes(kept) if kept == *text) {
         return Ok(());

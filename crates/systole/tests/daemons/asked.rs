@@ -21,7 +21,8 @@ pub fn status(node: &Node) -> Value {
     status
 }
 
-fn told(node: &Node) -> anyhow::Result<Value> {
+/// All that it says.
+pub fn told(node: &Node) -> anyhow::Result<Value> {
     // The root of that machine, seen from this one.
     let mut stream = UnixStream::connect(format!("/proc/{}/root/run/systole/control", node.pid()?))?;
     stream.set_read_timeout(Some(WITHIN))?;

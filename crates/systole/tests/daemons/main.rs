@@ -15,6 +15,7 @@ mod debian;
 mod demo;
 mod diff;
 mod documents;
+mod fence;
 mod follow;
 mod halfway;
 mod hostile;

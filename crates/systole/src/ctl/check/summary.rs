@@ -36,6 +36,9 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
             third.voice
         ));
     }
+    for fence in &configuration.fences {
+        text.push_str(&format!("  fence   {} is switched off by {}\n", fence.node, fence.device));
+    }
     for ping in &configuration.pings {
         let hosts = if ping.group { format!(": any of {}", ping.hosts.join(", ")) } else { String::new() };
         let deadping = duration::show(core.deadping);

@@ -3,7 +3,7 @@
 
 use crate::protocol::decision::OfGroup;
 use crate::protocol::level::Derived;
-use crate::protocol::{Finding, Found, LostRoute, ProtectionLevel, Reply, Rival, Service, ServiceState, Told};
+use crate::protocol::{Fencing, Finding, Found, LostRoute, ProtectionLevel, Reply, Rival, Service, ServiceState, Told};
 use crate::text::clean;
 use crate::verdict;
 use crate::verdict::found::troubles;
@@ -20,6 +20,7 @@ pub struct Seen {
     pub age_ms: u64,
     pub protection: Option<Protection>,
     pub found: Found,
+    pub fences: Vec<Fencing>,
     /// Where they were asked for.
     pub decisions: Vec<OfGroup>,
     pub level: Option<ProtectionLevel>,
@@ -37,11 +38,23 @@ impl Seen {
     /// # Errors
     /// The reply, where it is no status.
     pub fn of(told: Told) -> Result<Seen, Reply> {
-        let Told { reply, protection, found, decisions, level, no_level, called, names, version, .. } = told;
+        let Told { reply, protection, found, fences, decisions, level, no_level, called, names, version, .. } = told;
         match reply {
             Reply { age_ms, answer: Answer::Status(status) } => {
                 let decisions = decisions.unwrap_or_default();
-                Ok(Seen { status, age_ms, protection, found, decisions, level, no_level, called, names, version })
+                Ok(Seen {
+                    status,
+                    age_ms,
+                    protection,
+                    found,
+                    fences,
+                    decisions,
+                    level,
+                    no_level,
+                    called,
+                    names,
+                    version,
+                })
             }
             other => Err(other),
         }
@@ -77,6 +90,7 @@ impl Seen {
             rivals: found.rivals,
             lost_routes: found.routes,
             findings: found.findings,
+            fences: &self.fences,
             not_watched: self.not_watched().map(|service| service.service.as_str()).collect(),
             level: level.map(Derived::in_force),
             level_detail: level,
@@ -121,6 +135,8 @@ pub struct Object<'a> {
     lost_routes: Vec<LostRoute>,
     /// What else hands has found amiss here.
     findings: Vec<Finding>,
+    /// The devices that switch other nodes off.
+    fences: &'a [Fencing],
     /// Services that may be dead without anybody seeing it.
     not_watched: Vec<&'a str>,
     /// Protection level that holds now, derived from the files and what does not work; null where it was not, or not yet.

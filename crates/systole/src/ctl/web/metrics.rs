@@ -43,6 +43,7 @@ pub fn text(seen: &Seen) -> String {
         rivals.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
     );
     findings(&mut page, seen);
+    fences(&mut page, seen);
     page.text
 }
 
@@ -54,6 +55,19 @@ fn findings(page: &mut Page, seen: &Seen) {
     }
     let all = all.into_iter().map(|(about, weight)| (vec![("about", about)], weight));
     page.gauge("systole_finding", "What is amiss on this node: 1 needs attention, 0 is a remark", all);
+}
+
+fn fences(page: &mut Page, seen: &Seen) {
+    let numbers: Vec<String> = seen.fences.iter().map(|one| one.number.to_string()).collect();
+    let ages = seen.fences.iter().zip(&numbers).map(|(one, number)| {
+        let age = one.tested_ms.map_or_else(|| "+Inf".to_owned(), |age| seconds(age).to_string());
+        (vec![("node", one.node.as_str()), ("number", number), ("device", &one.device)], age)
+    });
+    page.gauge(
+        "systole_fence_test_age_seconds",
+        "Age of the last good test of a device that switches that node off",
+        ages,
+    );
 }
 
 fn groups(page: &mut Page, seen: &Seen) {

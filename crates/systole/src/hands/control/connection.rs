@@ -5,7 +5,7 @@ use super::Beside;
 use crate::hands::asks::{Known, Request};
 use crate::protocol::decision::OfGroup;
 use crate::protocol::level::Faults;
-use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
+use crate::protocol::{Fencing, Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
 use crate::time::ms;
 use std::io;
 use std::time::Duration;
@@ -46,10 +46,14 @@ impl Desk {
     async fn told(&self, reply: Reply, level: Option<Duration>) -> Told {
         let Answer::Status(status) = &reply.answer else { return Told::alone(reply) };
         let found = self.beside.found.borrow().told();
-        let level = async { self.beside.level.as_ref()?.level(Faults::of(status, &found), level?).await }.await;
+        let fences = self.beside.fences.told();
+        let fence_untested = !fences.is_empty() && !Fencing::is_tested(&fences);
+        let faults = Faults { fence_untested, ..Faults::of(status, &found) };
+        let level = async { self.beside.level.as_ref()?.level(faults, level?).await }.await;
         let (level, no_level) = (level.clone().and_then(Result::ok), level.and_then(Result::err));
         let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
-        Told { protection, found, level, no_level, version: Some(crate::VERSION.to_owned()), ..Told::alone(reply) }
+        let version = Some(crate::VERSION.to_owned());
+        Told { protection, found, fences, level, no_level, version, ..Told::alone(reply) }
     }
 
     /// A group by its key, however it was called, and a node by its whole name.

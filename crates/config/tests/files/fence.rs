@@ -1,0 +1,170 @@
+//! Lines about devices: what they mean, what is said against them, and that no secret is shown.
+
+use crate::common::{GOOD_HA_CF, full, nico, with_ha_cf};
+use systole_config::fence::{Trust, Value, Way};
+use systole_config::{Configuration, Reading, Sources, Surroundings, common_lines, fix, paths_of_fences, read};
+
+const PLUG: &str = "http off=http://plug/off is=http://plug/is expect=OFF";
+
+/// In an ha.cf that only root can read.
+fn files(lines: &str) -> Sources {
+    let mut sources = with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}"));
+    sources.ha_cf.as_mut().unwrap().mode = 0o600;
+    sources
+}
+
+/// The same device for both nodes; this machine is nico.
+fn both(device: &str) -> String {
+    format!("#@ fence nico {device}\n#@ fence dracofeu {device}")
+}
+
+fn configuration(lines: &str) -> Configuration {
+    let reading = read(&files(lines), &nico());
+    reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
+}
+
+fn said(reading: &Reading) -> String {
+    reading.diagnostics.iter().map(full).collect()
+}
+
+#[test]
+fn the_options_of_http_are_read_with_quotes_files_and_any_case() {
+    let line = "#@ fence DRACOFEU HTTP Off=https://pve:8006/stop IS=@/etc/is expect=\"status\":\"stopped\" method=post \
+                header=\"X-One: a b\" header=@/etc/token on=https://pve/start on_body='{\"a\": 1}' cacert=/etc/ca \
+                deadline=5s # the rack";
+    let fence = configuration(line).fences.remove(0);
+    assert_eq!(format!("{} {} {:?}", fence.node, fence.device, fence.device.deadline), "dracofeu https://pve:8006 5s");
+    let Way::Http(http) = fence.device.way else { panic!("no http") };
+    assert_eq!((http.expect.as_str(), http.method.as_deref()), ("\"status\":\"stopped\"", Some("POST")));
+    assert_eq!(http.headers, [Value::Text("X-One: a b".into()), Value::File("/etc/token".into())]);
+    assert_eq!(http.on.unwrap().body, Some(Value::Text("{\"a\": 1}".into())));
+    assert_eq!((http.is, http.trust), (Value::File("/etc/is".into()), Trust::Authority("/etc/ca".into())));
+}
+
+#[test]
+fn a_file_saved_in_another_way_means_the_same() {
+    let lines = format!("{}\nstonith_host * rps10 /dev/ttyS1 a,b 0", both(&format!("{PLUG} user=me password=x")));
+    let text = format!("{lines}\n{GOOD_HA_CF}");
+    let utf16: Vec<u8> = "\u{feff}".encode_utf16().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect();
+    let others = [("\n", "\r\n"), ("\n", "\r"), (" ", "\t "), (" ", "\u{a0}"), ("\n", " \n")];
+    for bytes in others.map(|(from, to)| text.replace(from, to).into_bytes()).into_iter().chain([utf16]) {
+        let mut sources = files("");
+        sources.ha_cf.as_mut().unwrap().text = bytes.clone().into();
+        let fences = read(&sources, &nico()).configuration.map(|configuration| configuration.fences);
+        assert_eq!(fences, Some(configuration(&lines).fences), "{:?}", String::from_utf8_lossy(&bytes));
+    }
+}
+
+#[test]
+fn each_line_is_for_the_nodes_that_it_can_switch_off() {
+    for (lines, expected) in [
+        (
+            format!("#@ fence dracofeu fence_redfish ip=bmc\n#@ fence dracofeu {PLUG}"),
+            "d fence_redfish bmc, d http://plug",
+        ),
+        ("stonith baytech /etc/baytech".into(), "n stonith baytech, d stonith baytech"),
+        ("stonith_host * ssh a b".into(), "n stonith ssh, d stonith ssh"),
+        // The host of this line is the one that shoots.
+        ("stonith_host NICO rps10 x\nstonith_host dracofeu apcsmart y".into(), "d stonith rps10, n stonith apcsmart"),
+        ("stonith_host other rps10 x".into(), ""),
+    ] {
+        let Configuration { fences: all, core, .. } = configuration(&lines);
+        assert!(core.nodes.iter().all(|node| core.fenced.contains(node) == all.iter().any(|one| one.node == *node)));
+        let all: Vec<String> = all.iter().map(|one| format!("{} {}", &one.node.as_str()[..1], one.device)).collect();
+        assert_eq!(all.join(", "), expected, "{lines}");
+    }
+    let Way::Stonith { parameters, .. } = configuration("stonith_host * ssh  a,b c # x").fences.remove(0).device.way
+    else {
+        panic!("no stonith")
+    };
+    assert_eq!(parameters.text(), Some("a,b c"));
+}
+
+#[test]
+fn a_wrong_line_is_refused_with_its_cause_and_without_its_secret() {
+    let plug = |more: &str| format!("#@ fence dracofeu {PLUG} token=hunter2 {more}");
+    for (line, expected) in [
+        ("#@ fence".into(), "the node comes first"),
+        ("#@ fence http off=http://me:hunter2@plug".into(), "the node comes first"),
+        ("#@ fence dracofeu ipmilan password=hunter2".into(), "the kind is"),
+        ("#@ fence dracofeu fence_x/../../bin/sh".into(), "the kind is"),
+        ("#@ fence dracofeu fence_apc password=one hunter2".into(), "option 2 is not NAME=VALUE"),
+        ("#@ fence dracofeu fence_apc password= hunter2".into(), "option 1 has no value"),
+        ("#@ fence dracofeu fence_apc password=\"hunter2 ip=x".into(), "a quote that does not end"),
+        ("#@ fence dracofeu fence_apc password=\u{201c}hunter2\u{201d}".into(), "word processor"),
+        ("#@ fence dracofeu fence_apc password=@hunter2".into(), "a whole path"),
+        ("#@ fence dracofeu fence_apc password=hunter2\x07".into(), "control characters"),
+        ("#@ fence dracofeu fence_apc action=reboot".into(), "take `action=` out"),
+        ("#@ fence dracofeu fence_scsi devices=/dev/sdb".into(), "register with the disk"),
+        ("#@ fence dracofeu fence_apc \\\n  password=hunter2".into(), "a device has one line"),
+        ("#@ fence dracofeu fence_apc\n#@ password=hunter2".into(), "the tail of the one above"),
+        ("stonith_host * baytech 10.0.0.3 me\nhunter2".into(), "the tail of the one above"),
+        ("#@ fence dracofeu http off=http://plug/hunter2 expect=OFF".into(), "`is=URL` is missing"),
+        ("#@ fence dracofeu http off=plug/hunter2".into(), "`off=` is http://HOST"),
+        (plug("pasword=hunter2"), "probably `password=`"),
+        (plug("user=me"), "go together"),
+        (plug("expect=ON"), "given twice"),
+        (plug("header=hunter2"), "NAME: VALUE"),
+        (plug("method=cycle"), "is one of GET"),
+        (plug("deadline=0"), "1s to 600s"),
+        (plug("pin=sha256//x cacert=/ca"), "only one of"),
+        ("#@ Fence dracofeu fence_apc password=hunter2".into(), "probably `fence`"),
+        ("#@ fenc dracofeu fence_apc password=hunter2".into(), "probably `fence`"),
+        ("fence dracofeu fence_apc password=hunter2".into(), "no directive `fence`"),
+        ("debug 1 #@ fence dracofeu fence_apc password=hunter2".into(), "a line of its own"),
+        ("debug 1 stonith_host * baytech 10.0.0.3 me hunter2".into(), "error"),
+        ("stonith_hots * baytech 10.0.0.3 me hunter2".into(), "probably `stonith_host`"),
+        ("stonith_host * baytech 10.0.0.3 me hunter2\x07".into(), "control characters"),
+        ("stonith_host * -F hunter2".into(), "write: stonith_host HOST TYPE"),
+        ("stonith baytech 10.0.0.3 me hunter2".into(), "write: stonith TYPE /PATH"),
+    ] {
+        let line: String = line;
+        let reading = read(&files(&line), &nico());
+        let all = said(&reading) + &fix(&files(&line), &nico()).assumptions.concat();
+        assert!(reading.configuration.is_none() && all.contains(expected), "{line}\n{all}");
+        assert!(!all.contains("hunter2"), "{line}\n{all}");
+    }
+}
+
+#[test]
+fn a_configuration_shows_no_secret() {
+    let http = "http off=http://me:hunter2@plug/hunter2 is=http://plug/?hunter2 expect=OFF token=hunter2";
+    let lines = [both(http), both("fence_apc passwd=hunter2"), "stonith_host * baytech a me hunter2".into()];
+    let all = configuration(&lines.join("\n"));
+    let names: Vec<String> = all.fences.iter().map(|fence| fence.device.to_string()).collect();
+    assert!(!format!("{all:?} {names:?} {:?}", common_lines(&all)).contains("hunter2"));
+}
+
+#[test]
+fn what_would_fail_in_the_night_is_a_warning() {
+    let there = [("/usr/bin/curl", 0o755), ("/usr/sbin/fence_ipmilan", 0o755), ("/open", 0o640), ("/closed", 0o600)];
+    for (lines, mode, expected) in [
+        (both(&format!("{PLUG} token=@/closed")), 0o644, ""),
+        (both(&format!("{PLUG} token=hunter2")), 0o600, ""),
+        (both(&format!("{PLUG} token=hunter2")), 0o644, "others can read ha.cf"),
+        (both(&format!("{PLUG} on=http://plug/cm?password=hunter2")), 0o644, "others can read ha.cf"),
+        (both(&format!("{PLUG} token=@/open")), 0o644, "chmod 600 /open"),
+        (both(&format!("{PLUG} token=@/gone")), 0o644, "there is no /gone"),
+        (both(&format!("{PLUG} cacert=/closed")), 0o644, "who cannot read /closed"),
+        (both(&format!("{PLUG} insecure=yes")), 0o644, "any certificate"),
+        (both("fence_redfish ip=a"), 0o644, "apt-get install fence-agents"),
+        (both("fence_dummy"), 0o644, "switches nothing"),
+        (both("fence_ipmilan password=hunter2"), 0o600, "`ps` shows it"),
+        (both("fence_ipmilan method=Cycle"), 0o644, "before the power is off"),
+        ("stonith_host * baytech a me hunter2".into(), 0o600, "apt-get install cluster-glue"),
+        ("stonith_host * baytech a me hunter2".into(), 0o644, "others can read ha.cf"),
+        (format!("#@ fence dracofeu {PLUG}"), 0o644, "and nico.test.local cannot"),
+        (format!("#@ fence dracofue {PLUG} token=hunter2"), 0o600, "probably `dracofeu`"),
+        // Only the other machine needs that agent.
+        (format!("#@ fence nico fence_redfish password=@/gone\n#@ fence dracofeu {PLUG}"), 0o644, ""),
+    ] {
+        let mut sources = files(&lines);
+        sources.ha_cf.as_mut().unwrap().mode = mode;
+        let mode_of = |path: &std::path::Path| there.iter().find(|(name, _)| path == *name).map(|(_, mode)| *mode);
+        let modes = paths_of_fences(&sources).into_iter().map(|path| (path.clone(), mode_of(&path))).collect();
+        let reading = read(&sources, &Surroundings { modes, ..nico() });
+        let all = said(&reading);
+        assert!(reading.configuration.is_some() && !all.contains("hunter2"), "{lines}\n{all}");
+        assert!(all.contains(expected) && all.is_empty() == expected.is_empty(), "{lines}\n{all}");
+    }
+}

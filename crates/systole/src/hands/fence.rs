@@ -1,0 +1,87 @@
+//! The devices that switch other nodes off: one keeper for each node answers heart, and tests them between its questions.
+//! Not here: when a node is shot (core), one device (fence/switch.rs), what a keeper does (fence/keeper.rs).
+
+mod agent;
+mod http;
+mod keeper;
+mod program;
+mod secrets;
+mod stonith;
+pub mod switch;
+#[cfg(test)]
+mod tests;
+
+use super::asks::Request;
+use super::task::{Locked, Task};
+use super::work::Report;
+use crate::protocol::Fencing;
+use keeper::{Book, Keeper, Pace};
+use std::collections::BTreeMap;
+use switch::Switch;
+use systole_config::Configuration;
+use systole_core::{Input, NodeName, Reply};
+use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
+
+/// Heart puts one question at a time; more come only where it has given one up.
+const QUESTIONS: usize = 4;
+
+#[derive(Debug)]
+pub struct Fences {
+    keepers: BTreeMap<NodeName, (Sender<bool>, Task)>,
+    tested: Tested,
+    reports: UnboundedSender<Report>,
+}
+
+/// What is known of the devices, for whoever asks for a status.
+#[derive(Debug, Clone, Default)]
+pub struct Tested(Vec<Locked<Book>>);
+
+impl Tested {
+    pub fn told(&self) -> Vec<Fencing> {
+        self.0.iter().filter_map(|book| book.lock().told()).collect()
+    }
+}
+
+impl Fences {
+    /// The first tests begin at once. `asker` leads to heart's status.
+    pub fn start(configuration: &Configuration, asker: &Sender<Request>, reports: &UnboundedSender<Report>) -> Fences {
+        Fences::paced(configuration, asker, reports, Pace::of(configuration.core.timing.keepalive()))
+    }
+
+    fn paced(
+        configuration: &Configuration,
+        asker: &Sender<Request>,
+        reports: &UnboundedSender<Report>,
+        pace: Pace,
+    ) -> Fences {
+        let mut fences = Fences { keepers: BTreeMap::new(), tested: Tested::default(), reports: reports.clone() };
+        for node in configuration.core.nodes.iter().filter(|node| **node != configuration.core.me) {
+            let switches = Switch::all_of(configuration, node);
+            if !switches.is_empty() {
+                let keeper = Keeper::new(node, switches, asker.clone(), reports.clone(), pace);
+                fences.tested.0.extend(keeper.books());
+                let (ask, questions) = channel(QUESTIONS);
+                fences.keepers.insert(node.clone(), (ask, Task::spawn(keeper.serve(questions))));
+            }
+        }
+        fences
+    }
+
+    /// Has the node switched off, or only asks whether it is. Each question gets one answer.
+    pub fn ask(&self, node: NodeName, shoot: bool) {
+        let why = match self.keepers.get(&node).map(|(keeper, _)| keeper.try_send(shoot)) {
+            Some(Ok(())) => return,
+            Some(Err(_)) => "its devices are still busy with earlier questions",
+            None => "ha.cf names no device that this node could use",
+        };
+        let _ = self.reports.send(answer(node, Err(why.to_owned())));
+    }
+
+    pub fn tested(&self) -> Tested {
+        self.tested.clone()
+    }
+}
+
+fn answer(node: NodeName, off: Result<(), String>) -> Report {
+    Report::News(Input::Reply(Reply::Fenced { node, off }))
+}

@@ -1,0 +1,75 @@
+//! An agent of fence-agents: `name=value` lines on its standard input, the answer in its exit code.
+//! Not here: running it (program.rs).
+
+use super::program::run;
+use super::secrets::Secrets;
+use super::switch::{ON_AGAIN, Power};
+use crate::hands::agent::process::exit_words;
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use systole_config::fence::{Value, is_secret};
+use systole_core::NodeName;
+
+pub struct Agent {
+    program: PathBuf,
+    lines: String,
+    secrets: Secrets,
+}
+
+impl Agent {
+    pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, String> {
+        let (mut lines, mut secrets) = (format!("nodename={node}\n"), Secrets::default());
+        for (name, value) in options {
+            let value = secrets.read(value)?;
+            if name == "method" && value.eq_ignore_ascii_case("cycle") {
+                continue;
+            }
+            // An agent repeats a line that it does not know, and that may be a misspelt `password`.
+            secrets.add(&format!("{name}={value}"), &format!("{name}=***"));
+            if is_secret(name) {
+                secrets.add(&value, "***");
+            }
+            lines.push_str(&format!("{name}={value}\n"));
+        }
+        Ok(Agent { program, lines, secrets })
+    }
+
+    /// `status` and not `monitor`, which does not look at the plug of this node.
+    pub async fn look(&self) -> Result<Power, String> {
+        let (status, output) = self.call("status").await?;
+        // A shell or Python that stumbles ends with 2, too, and says something else.
+        let is_off = output.trim().is_empty() || output.to_ascii_lowercase().contains("status: off");
+        match status.code() {
+            Some(0) => Ok(Power::On),
+            Some(2) if is_off => Ok(Power::Off),
+            _ => Err(self.failed("status", status, &output)),
+        }
+    }
+
+    /// Agents verify by themselves, but some say yes to anything.
+    pub async fn off(&self) -> Result<(), String> {
+        self.switch("off").await?;
+        self.look().await?.is_off()
+    }
+
+    /// An agent without `reboot` cuts the node from its disk or its network. The node still runs, and must stay cut off.
+    pub async fn on(&self) -> Result<&'static str, String> {
+        if !self.call("metadata").await?.1.replace('\'', "\"").contains("name=\"reboot\"") {
+            return Ok("stays cut off until somebody has restarted it and lets it in: the agent knows no `reboot`");
+        }
+        self.switch("on").await.map(|()| ON_AGAIN)
+    }
+
+    async fn switch(&self, action: &str) -> Result<(), String> {
+        let (status, output) = self.call(action).await?;
+        if status.success() { Ok(()) } else { Err(self.failed(action, status, &output)) }
+    }
+
+    async fn call(&self, action: &str) -> Result<(ExitStatus, String), String> {
+        run(&self.program, &[], &format!("{}action={action}\n", self.lines)).await
+    }
+
+    fn failed(&self, action: &str, status: ExitStatus, output: &str) -> String {
+        format!("`{action}` fails ({}){}", exit_words(status), self.secrets.said(output))
+    }
+}

@@ -1,0 +1,167 @@
+//! The kind `http`: one request switches, another one reads the state. Only the state counts.
+//! Not here: running curl (curl.rs).
+
+use super::secrets::Secrets;
+use super::switch::{ON_AGAIN, Power};
+use crate::hands::curl::{Curl, option};
+use std::time::Duration;
+use systole_config::Hook;
+use systole_config::fence::{Http, Switch, Trust, Value, is_header};
+use tokio::time::{Instant, sleep};
+
+/// Bytes of an answer that are searched for the word.
+const ANSWER: u64 = 256 * 1024;
+const USUAL: &str = "globoff\nsilent\nshow-error\nconnect-timeout = 5\nproto = \"=http,https\"\n\
+                     write-out = \"%{stderr}%{http_code}\"\n";
+/// Between two looks at the state. It doubles: a relay is fast, and a cloud counts requests.
+const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
+
+/// The requests, as options of curl.
+pub struct Server {
+    off: String,
+    on: Option<String>,
+    is: String,
+    expect: String,
+    expect_on: Option<String>,
+    deadline: Duration,
+    secrets: Secrets,
+}
+
+impl Server {
+    pub fn new(http: &Http, deadline: Duration) -> Result<Server, String> {
+        let mut secrets = Secrets::default();
+        let common = common(http, &mut secrets)?;
+        let is = url("is", &http.is, &mut secrets)? + &common;
+        let mut request = |name, Switch { url: address, body }: &Switch| {
+            let mut options = url(name, address, &mut secrets)? + &common;
+            options.extend(http.method.iter().map(|method| option("request", method)));
+            // Without a length some servers refuse a POST.
+            let empty = http.method.as_deref().is_some_and(|method| method.starts_with('P')).then(String::new);
+            if let Some(body) = body.as_ref().map(|body| secrets.read(body)).transpose()?.or(empty) {
+                if body.starts_with(['{', '[']) && !common.to_ascii_lowercase().contains("\"content-type:") {
+                    options += &option("header", "Content-Type: application/json");
+                }
+                options += &option("data-raw", &body);
+            }
+            Ok::<_, String>(options)
+        };
+        let (off, on) = (request("off", &http.off)?, http.on.as_ref().map(|on| request("on", on)).transpose()?);
+        Ok(Server { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
+    }
+
+    pub async fn look(&self) -> Result<Power, String> {
+        let answer = self.call("is", &self.is).await??;
+        match (holds(&answer, &self.expect), self.expect_on.as_deref().map(|word| holds(&answer, word))) {
+            (true, None | Some(false)) => Ok(Power::Off),
+            (false, None | Some(true)) => Ok(Power::On),
+            (true, Some(true)) => Err("`is=` answers with the words of both `expect=` and `expect-on=`".to_owned()),
+            (false, Some(false)) => Err("`is=` answers with neither `expect=` nor `expect-on=`".to_owned()),
+        }
+    }
+
+    pub async fn off(&self) -> Result<(), String> {
+        self.switch("off", &self.off, Power::Off).await
+    }
+
+    pub async fn on(&self) -> Result<&'static str, String> {
+        let Some(on) = &self.on else { return Ok("stays off, as its line has no `on=`") };
+        self.switch("on", on, Power::On).await.map(|()| ON_AGAIN)
+    }
+
+    async fn switch(&self, name: &str, request: &str, wanted: Power) -> Result<(), String> {
+        // A little before the deadline, to say what was wrong.
+        let (end, mut pause) = (Instant::now() + self.deadline.mul_f32(0.8), PAUSES[0]);
+        // A cloud refuses to stop what is stopped.
+        let refused = self.call(name, request).await?.err();
+        loop {
+            let why = match self.look().await {
+                Ok(power) if power == wanted => return Ok(()),
+                Ok(Power::Off) => format!("`is=` still answers with {}", self.expect),
+                Ok(_) => format!("`{name}=` was taken, but `is=` does not answer with {}", self.expect),
+                Err(why) => why,
+            };
+            if refused.is_some() || Instant::now() + pause > end {
+                return Err(refused.unwrap_or(why));
+            }
+            sleep(pause).await;
+            pause = (2 * pause).min(PAUSES[1]);
+        }
+    }
+
+    /// The outer error: no answer; the inner one: a refusal, whose text may repeat a secret. A redirect is not followed.
+    async fn call(&self, name: &str, options: &str) -> Result<Result<String, String>, String> {
+        let ended = Curl::new(std::env::vars_os()).run(&format!("{options}{USUAL}"), ANSWER).await?;
+        let said = String::from_utf8_lossy(&ended.stderr);
+        if !ended.status.success() {
+            let cure = match ended.status.code() {
+                Some(60) => "; name its certificate with cacert= or pin=",
+                Some(77) => "; the user nobody must be able to read the file of cacert=",
+                _ => "",
+            };
+            let first = said.lines().next().unwrap_or("curl was killed");
+            return Err(format!("`{name}=` gets no answer{}{cure}", self.secrets.said(first)));
+        }
+        Ok(match said.lines().last().unwrap_or_default() {
+            code if code.starts_with('2') => Ok(String::from_utf8_lossy(&ended.stdout).into_owned()),
+            code @ ("401" | "403") => Err(format!("`{name}=` answers {code}: are password or token right?")),
+            code => Err(format!("`{name}=` answers {code}")),
+        })
+    }
+}
+
+fn url(name: &str, value: &Value, secrets: &mut Secrets) -> Result<String, String> {
+    let url = secrets.read(value)?;
+    Hook::parse(&url)
+        .ok_or_else(|| format!("the file of `{name}=` must hold http://HOST/PATH or https://HOST/PATH"))?;
+    secrets.add(&url, "it");
+    Ok(option("url", &url))
+}
+
+/// What all its requests have.
+fn common(http: &Http, secrets: &mut Secrets) -> Result<String, String> {
+    let mut options = match &http.trust {
+        Trust::System => String::new(),
+        Trust::Authority(path) => option("cacert", &path.to_string_lossy()),
+        // The key is checked all the same.
+        Trust::Pin(pin) => option("pinnedpubkey", pin) + "insecure\n",
+        Trust::Any => "insecure\n".to_owned(),
+    };
+    for header in &http.headers {
+        let header = Some(secrets.read(header)?).filter(|header| is_header(header));
+        options += &option("header", &header.ok_or("the file of `header=` must hold NAME: VALUE")?);
+    }
+    if let Some(token) = &http.token {
+        options += &option("header", &format!("Authorization: Bearer {}", secrets.read(token)?));
+    }
+    if let Some((user, password)) = &http.login {
+        // Basic or Digest, as the server asks.
+        options += &(option("user", &format!("{}:{}", secrets.read(user)?, secrets.read(password)?)) + "anyauth\n");
+    }
+    Ok(options)
+}
+
+/// As whole words, whatever their case and the blanks between them: `off` is not in `power_off_delay` or `offline`.
+fn holds(answer: &str, expected: &str) -> bool {
+    let (answer, expected) = (pieces(answer), pieces(expected));
+    !expected.is_empty() && answer.windows(expected.len()).any(|there| there == expected)
+}
+
+fn pieces(text: &str) -> Vec<String> {
+    let is_letter = |c: char| c.is_alphanumeric() || c == '_';
+    let apart: String = text.chars().map(|c| if is_letter(c) { c.to_string() } else { format!(" {c} ") }).collect();
+    apart.split_whitespace().map(str::to_lowercase).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn the_word_is_found_whole() {
+    for (answer, expected, there) in [
+        (r#"{"POWER":"OFF"}"#, "off", true),
+        (r#"{"POWER":"ON","power_off_delay":0,"cloud":"offline"}"#, "OFF", false),
+        ("{\n  \"status\": \"off\"\n}", r#""status":"off""#, true),
+        (r#"{"output":true,"timer":false}"#, r#""output":false"#, false),
+        ("", "off", false),
+    ] {
+        assert_eq!(holds(answer, expected), there, "{answer}");
+    }
+}

@@ -1,0 +1,58 @@
+//! Runs an agent or `stonith` without a shell. Its secrets go through a pipe, because everybody can read a command line.
+//! Not here: deadlines (switch.rs); programs of resources, which get no input and may leave a daemon (agent/process.rs).
+
+use crate::hands::agent::capture::Capture;
+use crate::hands::agent::environment::PATH;
+use crate::hands::agent::trusted;
+use crate::machine::family;
+use rustix::process::{Pid, Signal};
+use std::io;
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::unix::pipe::Receiver;
+use tokio::process::{Child, Command};
+
+/// An ipmitool that was left behind could switch a node off long after it was given up.
+struct Family(Child);
+
+impl Drop for Family {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            family::signal(leader, Signal::KILL);
+        }
+    }
+}
+
+/// Its exit, and all that it printed. Dropping the future kills it and its descendants.
+pub async fn run(program: &Path, arguments: &[&str], input: &str) -> Result<(ExitStatus, String), String> {
+    attend(program, arguments, input).await.map_err(|error| format!("cannot run {}: {error}", program.display()))
+}
+
+async fn attend(program: &Path, arguments: &[&str], input: &str) -> io::Result<(ExitStatus, String)> {
+    trusted(program)?;
+    let (read, write) = io::pipe()?;
+    let mut pipe = Receiver::from_owned_fd(read.into())?;
+    let mut command = Command::new(program);
+    command.args(arguments).env_clear().envs([("PATH", PATH), ("LANG", "C.UTF-8")]).current_dir("/").process_group(0);
+    let mut family = Family(command.stdin(Stdio::piped()).stdout(write.try_clone()?).stderr(write).spawn()?);
+    drop(command);
+    if let Some(mut stdin) = family.0.stdin.take() {
+        // If it ends without reading, its own message says why.
+        let _ = stdin.write_all(input.as_bytes()).await;
+    }
+    let (mut output, mut buffer, mut open) = (Capture::default(), vec![0; 64 * 1024], true);
+    // Its end counts, not that of its output: an ssh that it left may hold the pipe for ever.
+    let status = loop {
+        tokio::select! {
+            status = family.0.wait() => break status?,
+            read = pipe.read(&mut buffer), if open => match read {
+                Ok(0) | Err(_) => open = false,
+                Ok(count) => output.push(&buffer[..count]),
+            },
+        }
+    };
+    let rest = rustix::io::read(&pipe, &mut buffer[..]).unwrap_or(0);
+    output.push(&buffer[..rest]);
+    Ok((status, output.text()))
+}

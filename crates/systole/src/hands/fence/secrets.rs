@@ -1,0 +1,62 @@
+//! Reads the values of a device when it is used, and takes the secret ones out of what programs say.
+//! Not here: how they get to a program (through a pipe: program.rs, curl.rs).
+
+use crate::hands::agent::capture::Capture;
+use rustix::fs::OFlags;
+use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use systole_config::fence::Value;
+use systole_config::plain_text;
+
+const FILE_MAX: u64 = 16 * 1024;
+
+/// Each with what is shown in its place. It has no `Debug`, on purpose.
+#[derive(Default)]
+pub struct Secrets(Vec<(String, String)>);
+
+impl Secrets {
+    /// The value as one line. What comes from a file is a secret.
+    pub fn read(&mut self, value: &Value) -> Result<String, String> {
+        let path = match value {
+            Value::Text(text) => return Ok(text.clone()),
+            Value::File(path) => path,
+        };
+        let text = text_of(path)?;
+        match text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>()[..] {
+            [line] if !line.contains(char::is_control) => {
+                self.add(line, "***");
+                Ok(line.to_owned())
+            }
+            [] => Err(format!("{} is empty", path.display())),
+            _ => Err(format!("{} must hold one line of text: the value alone", path.display())),
+        }
+    }
+
+    pub fn add(&mut self, secret: &str, shown: &str) {
+        if !secret.is_empty() {
+            self.0.push((secret.to_owned(), shown.to_owned()));
+            // One may be a part of another.
+            self.0.sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
+        }
+    }
+
+    /// `: its last lines`, or nothing. They are cut only afterwards, as half a secret would not be found.
+    pub fn said(&self, output: &str) -> String {
+        let mut capture = Capture::default();
+        let hide = |text: String, (secret, shown): &(String, String)| text.replace(secret, shown);
+        capture.push(self.0.iter().fold(output.to_owned(), hide).as_bytes());
+        capture.said()
+    }
+}
+
+/// In whatever way it was saved.
+pub fn text_of(path: &Path) -> Result<String, String> {
+    let mut bytes = Vec::new();
+    // A named pipe in its place must not hold a thread.
+    let file = std::fs::File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path);
+    file.and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+    let text = plain_text(&bytes).filter(|_| bytes.len() as u64 <= FILE_MAX);
+    text.ok_or_else(|| format!("{} is not a short text", path.display()))
+}

@@ -1,0 +1,280 @@
+//! The keeper of a node with a plug on loopback. Real agents are in tests/programs.rs.
+#![allow(clippy::unwrap_used, clippy::panic)]
+
+mod programs;
+
+use super::switch::Power;
+use super::*;
+use crate::hands::testing::{LONG, configuration, until};
+use std::time::Duration;
+use systole_config::{SourceFile, Sources, Surroundings};
+use systole_core::Answer;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpListener;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+const SHORT: Duration = Duration::from_millis(20);
+
+fn beta() -> NodeName {
+    NodeName::new("beta").unwrap()
+}
+
+/// Of node alpha, with these lines in ha.cf.
+fn with(lines: &str) -> Configuration {
+    let file =
+        |text: &str| Ok(SourceFile { path: "x".into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 });
+    let ha_cf = file(&format!("node alpha beta\nbcast eth0\n{lines}\n"));
+    let sources = Sources {
+        ha_cf,
+        haresources: file("alpha 192.0.2.1/24/eth0\n"),
+        authkeys: file("auth 1\n1 sha1 a-long-secret\n"),
+    };
+    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..Surroundings::default() });
+    reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
+}
+
+fn switch(line: &str) -> Switch {
+    Switch::all_of(&with(line), &beta()).remove(0)
+}
+
+#[derive(Debug, Default)]
+struct Plug {
+    off: bool,
+    /// It says yes, and its relay does not move.
+    stuck: bool,
+    /// In the place of every answer; an empty one: it hangs.
+    says: Option<&'static str>,
+    /// Head and body of each request.
+    calls: Vec<String>,
+}
+
+/// A plug, and its line.
+async fn plug() -> (Locked<Plug>, String) {
+    let (listener, plug) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Locked::new(Plug::default()));
+    let at = format!("http://{}", listener.local_addr().unwrap());
+    let line = format!("#@ fence beta http off={at}/off?key=hunter2 on={at}/on is={at}/is expect=OFF");
+    let (served, mut hanging) = (plug.clone(), Vec::new());
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let (mut stream, mut call) = (BufReader::new(stream), String::new());
+            while stream.read_line(&mut call).await.unwrap_or(0) > 2 {}
+            let length = call.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+            let _ = (&mut stream).take(length.unwrap_or(0)).read_to_string(&mut call).await;
+            let answer = served.lock().answer(call);
+            if answer.is_empty() {
+                hanging.push(stream);
+            } else {
+                let _ = stream.write_all(format!("HTTP/1.0 {answer}").as_bytes()).await;
+            }
+        }
+    });
+    (plug, line)
+}
+
+impl Plug {
+    fn answer(&mut self, call: String) -> &'static str {
+        if self.says.is_none() && !self.stuck {
+            self.off = call.contains(" /off") || (self.off && !call.contains(" /on"));
+        }
+        self.calls.push(call);
+        self.says.unwrap_or(if self.off {
+            "200 OK\r\n\r\n{\"POWER\":\"OFF\"}"
+        } else {
+            "200 OK\r\n\r\n{\"POWER\":\"ON\"}"
+        })
+    }
+
+    fn switched(&self) -> Vec<&str> {
+        self.calls.iter().filter_map(|call| call.split([' ', '?']).nth(1)).filter(|path| *path != "/is").collect()
+    }
+}
+
+/// The keepers of a node, and a heart that says whether beta is heard.
+struct Node {
+    fences: Fences,
+    reports: UnboundedReceiver<Report>,
+    heard: Locked<bool>,
+}
+
+impl Node {
+    fn new(lines: &str, every: Duration) -> Node {
+        let ((asker, mut requests), (reporter, reports), heard) = (channel(4), unbounded_channel(), Locked::new(false));
+        let pace = Pace { every, again: SHORT, beat: SHORT, rest: SHORT };
+        let (fences, hears) = (Fences::paced(&with(lines), &asker, &reporter, pace), heard.clone());
+        tokio::spawn(async move {
+            while let Some(Request { reply, .. }) = requests.recv().await {
+                let mut status = crate::samples::status();
+                status.nodes.iter_mut().for_each(|node| node.last_beat_ms = hears.lock().then_some(0));
+                let _ = reply.send(Answer::Status(status.into()));
+            }
+        });
+        Node { fences, reports, heard }
+    }
+
+    async fn next<T>(&mut self, wanted: impl Fn(Report) -> Option<T>) -> T {
+        loop {
+            if let Some(found) = wanted(tokio::time::timeout(LONG, self.reports.recv()).await.unwrap().unwrap()) {
+                return found;
+            }
+        }
+    }
+
+    async fn ask(&mut self, shoot: bool) -> Result<(), String> {
+        self.fences.ask(beta(), shoot);
+        self.next(|report| match report {
+            Report::News(Input::Reply(Reply::Fenced { off, .. })) => Some(off),
+            _ => None,
+        })
+        .await
+    }
+
+    async fn found(&mut self) -> String {
+        self.next(|report| if let Report::Found(finding) = report { Some(finding.text) } else { None }).await
+    }
+
+    async fn is_tested(&self) {
+        until("a good test", || Fencing::is_tested(&self.fences.tested().told())).await;
+    }
+}
+
+#[tokio::test]
+async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
+    let (plug, line) = plug().await;
+    let mut node = Node::new(&line, LONG);
+    node.is_tested().await;
+    assert!(node.ask(false).await.unwrap_err().contains("says that the node is on"));
+    assert_eq!(plug.lock().switched(), [""; 0], "neither a test nor a question switches");
+    assert_eq!(node.ask(true).await, Ok(()));
+    assert!(plug.lock().off);
+    node.next(|report| matches!(report, Report::Note { text, .. } if text.contains("on again")).then_some(())).await;
+    assert_eq!(plug.lock().switched(), ["/off", "/on"]);
+    // Somebody else has switched it off, and it stays so.
+    plug.lock().off = true;
+    assert_eq!((node.ask(false).await, node.ask(false).await), (Ok(()), Ok(())));
+    assert_eq!(plug.lock().switched().len(), 2);
+}
+
+#[tokio::test]
+async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
+    for (says, expected) in [
+        (None, "does not answer with OFF"),
+        (Some(""), "not done within"),
+        (Some("500 Oops\r\n\r\nOFF hunter2"), "answers 500"),
+        (Some("401 Who\r\n\r\nOFF"), "password or token"),
+        (Some("302 There\r\nLocation: /is\r\n\r\nOFF"), "answers 302"),
+        (Some("200 OK\r\nContent-Length: 99\r\n\r\nOFF"), "gets no answer"),
+        (Some("200 OK\r\n\r\nOFFLINE"), "does not answer with OFF"),
+    ] {
+        let (plug, line) = plug().await;
+        *plug.lock() = Plug { stuck: true, says, ..Plug::default() };
+        let deadline = if expected.contains("within") || expected.contains("OFF") { 1 } else { 60 };
+        let why = switch(&format!("{line} deadline={deadline}")).off().await.unwrap_err();
+        // On a busy machine the short deadline may come first.
+        assert!(why.contains(expected) || (deadline == 1 && why.contains("not done within")), "{says:?}: {why}");
+        assert!(!why.contains("hunter2"), "{why}");
+    }
+    let (plug, line) = plug().await;
+    plug.lock().says = Some("200 OK\r\n\r\nplease log in");
+    assert!(switch(&format!("{line} expect-on=ON")).look().await.unwrap_err().contains("neither"));
+}
+
+#[tokio::test]
+async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
+    let ((dark, first), (good, second)) = (plug().await, plug().await);
+    dark.lock().says = Some("503 Dark\r\n\r\n");
+    let mut node = Node::new(&format!("{first}\n{second}"), LONG);
+    *node.heard.lock() = true;
+    assert!(node.ask(true).await.unwrap_err().contains("heard again"));
+    assert_eq!(good.lock().switched(), [""; 0]);
+    *node.heard.lock() = false;
+    assert_eq!(node.ask(true).await, Ok(()));
+    assert_eq!(good.lock().switched(), ["/off"]);
+}
+
+#[tokio::test]
+async fn a_node_that_went_off_too_late_is_switched_on_once_that_is_seen() {
+    let (plug, line) = plug().await;
+    plug.lock().says = Some("504 Slow\r\n\r\n");
+    let mut node = Node::new(&line, LONG);
+    assert!(node.ask(true).await.is_err());
+    *plug.lock() = Plug { off: true, ..Plug::default() };
+    assert_eq!(node.ask(false).await, Ok(()));
+    until("the power", || !plug.lock().off).await;
+}
+
+#[tokio::test]
+async fn a_device_that_breaks_is_a_finding_until_it_is_mended() {
+    let (plug, line) = plug().await;
+    let mut node = Node::new(&line, 10 * SHORT);
+    node.is_tested().await;
+    plug.lock().says = Some("401 Who\r\n\r\n");
+    let text = node.found().await;
+    assert!(text.starts_with("the fence of beta (http://127.0.0.1:") && text.contains("401"), "{text}");
+    let told = node.fences.tested().told().remove(0);
+    assert!(told.fails.is_some() && told.tested_ms.is_some() && !format!("{told:?}{text}").contains("hunter2"));
+    plug.lock().says = None;
+    node.next(|report| (report == Report::Mended("the fence of beta".into())).then_some(())).await;
+    assert_eq!(node.fences.tested().told()[0].fails, None);
+}
+
+#[tokio::test]
+async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
+    let (plug, line) = plug().await;
+    plug.lock().off = true;
+    let mut node = Node::new(&line, LONG);
+    *node.heard.lock() = true;
+    assert!(node.found().await.contains("is it the right plug"));
+    *node.heard.lock() = false;
+    assert!(node.ask(true).await.is_err() && node.ask(false).await.is_err());
+    assert!(!Fencing::is_tested(&node.fences.tested().told()));
+    plug.lock().off = false;
+    assert_eq!(node.ask(true).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_question_does_not_wait_for_a_test_that_hangs() {
+    let (plug, line) = plug().await;
+    plug.lock().says = Some("");
+    let mut node = Node::new(&format!("{line} deadline=600"), LONG);
+    until("the test", || !plug.lock().calls.is_empty()).await;
+    plug.lock().says = None;
+    assert_eq!(node.ask(true).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_node_without_a_device_is_answered_with_no() {
+    let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
+    Fences::start(&configuration(vec![]), &asker, &reporter).ask(beta(), true);
+    assert!(matches!(reports.try_recv(), Ok(Report::News(Input::Reply(Reply::Fenced { off: Err(_), .. })))));
+}
+
+#[tokio::test]
+async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use() {
+    let ((plug, line), room) = (plug().await, tempfile::tempdir().unwrap());
+    let file = room.path().join("token");
+    let more = format!("method=put off-body='{{\"to\": \"a\\\\b\"}}' header=\"X-Rack: 7 a\" token=@{}", file.display());
+    let device = switch(&format!("{line} {more}"));
+    assert!(device.off().await.unwrap_err().contains("token cannot be read"));
+    std::fs::write(&file, "one\naction=two\n").unwrap();
+    assert!(device.off().await.unwrap_err().contains("one line"));
+    std::fs::write(&file, "\u{feff}a\"b#c$d\r\n").unwrap();
+    assert_eq!(device.off().await, Ok(()));
+    let calls = std::mem::take(&mut plug.lock().calls);
+    for part in
+        ["PUT /off", "Bearer a\"b#c$d\r\n", "X-Rack: 7 a\r\n", "application/json", "\r\n\r\n{\"to\": \"a\\\\b\"}"]
+    {
+        assert!(calls[0].contains(part), "{part}: {calls:?}");
+    }
+    assert!(calls[1].starts_with("GET /is") && calls[1].contains("Bearer"), "{calls:?}");
+
+    for (scheme, expected) in [("Basic", "Basic bWU6cHc="), ("Digest", "Digest username=\"me\"")] {
+        plug.lock().says = Some(match scheme {
+            "Basic" => "401 Who\r\nWWW-Authenticate: Basic realm=\"x\"\r\n\r\n",
+            _ => {
+                "401 Who\r\nWWW-Authenticate: Digest qop=\"auth\", realm=\"x\", nonce=\"1\", algorithm=SHA-256\r\n\r\n"
+            }
+        });
+        assert!(switch(&format!("{line} user=me password=pw")).look().await.is_err());
+        assert!(plug.lock().calls.last().unwrap().contains(expected), "{:?}", plug.lock().calls);
+    }
+}

@@ -1,0 +1,193 @@
+//! Fencing with real daemons, and plugs on the network that really cut the power of the lab's machines.
+//! Not here: the kinds of device (hands/fence), the rules in virtual time (scenarios).
+
+use crate::pair::{CLIENT, DEADTIME, INITDEAD, Member, Pair, pair_with, signal};
+use rustix::process::Signal;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::os::fd::AsFd;
+use std::time::Instant;
+
+const PORT: u16 = 8080;
+
+/// A pair on a power strip. The strip answers only while the test waits, because it switches the machines of the test.
+struct Rack {
+    pair: Pair,
+    strip: TcpListener,
+    /// It answers nothing but 503.
+    dark: bool,
+    /// Each switching: `alpha/off`.
+    switched: Vec<String>,
+}
+
+impl Rack {
+    fn new() -> Rack {
+        let line = |node: &str| {
+            let at = format!("http://{CLIENT}:{PORT}/{node}");
+            format!("#@ fence {node} http off={at}/off on={at}/on is={at}/is expect=OFF token=@/etc/ha.d/token\n")
+        };
+        let times = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\n";
+        let pair = pair_with(&format!("{times}node alpha beta\n{}{}", line("alpha"), line("beta")));
+        pair.write("token", "hunter2\n", 0o600);
+        let network = std::fs::File::open(format!("/proc/{}/ns/net", pair.client.pid())).unwrap();
+        let listen = move || {
+            move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+            TcpListener::bind((CLIENT, PORT)).unwrap()
+        };
+        let strip = std::thread::spawn(listen).join().unwrap();
+        strip.set_nonblocking(true).unwrap();
+        Rack { pair, strip, dark: false, switched: Vec::new() }
+    }
+
+    /// Alpha serves, and each node has tested the plug of the other.
+    fn up() -> Rack {
+        let mut rack = Rack::new();
+        rack.pair.both_mut().into_iter().for_each(Member::start);
+        rack.serves("alpha");
+        rack.wait("good tests", |rack| rack.pair.both().iter().all(|one| fence(one)["tested_ms"].is_u64()));
+        rack.wait("both active", |rack| {
+            rack.pair.alpha.sees("beta") == "active" && rack.pair.beta.sees("alpha") == "active"
+        });
+        rack
+    }
+
+    #[track_caller]
+    fn wait(&mut self, what: &str, mut condition: impl FnMut(&Rack) -> bool) {
+        let begun = Instant::now();
+        while !condition(self) {
+            assert!(begun.elapsed().as_secs() < 60, "waited for {what}; {:?}\n{}", self.switched, self.pair.logs());
+            self.pair.idle(DEADTIME / 100).unwrap();
+            while let Ok((stream, _)) = self.strip.accept() {
+                stream.set_read_timeout(Some(DEADTIME)).unwrap();
+                let head = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+                let answer = self.answer(&head.collect::<Vec<_>>());
+                let _ = write!(&stream, "HTTP/1.0 {answer}");
+            }
+        }
+    }
+
+    fn answer(&mut self, head: &[String]) -> &'static str {
+        if self.dark || !head.iter().any(|line| line.ends_with("Bearer hunter2")) {
+            return if self.dark { "503 Dark\r\n\r\n" } else { "401 Who\r\n\r\n" };
+        }
+        let path = head[0].split(' ').nth(1).unwrap().trim_start_matches('/');
+        let (name, verb) = path.split_once('/').unwrap();
+        if verb == "off" {
+            let other = if name == "alpha" { &self.pair.beta } else { &self.pair.alpha };
+            assert!(name == "beta" || other.apache().is_empty(), "taken before the shot\n{}", self.pair.logs());
+        }
+        self.switched.extend((verb != "is").then(|| path.to_owned()));
+        let member = self.pair.both_mut().into_iter().find(|member| member.name() == name).unwrap();
+        match (verb, member.node.is_on()) {
+            ("off", true) => drop(member.power_cut()),
+            ("on", false) => member.node.power_on().unwrap(),
+            _ => {}
+        }
+        if member.node.is_on() { "200 OK\r\n\r\nON" } else { "200 OK\r\n\r\nOFF" }
+    }
+
+    #[track_caller]
+    fn serves(&mut self, who: &str) {
+        let from = Instant::now();
+        self.wait(who, |rack| rack.pair.serves(who, from) && rack.pair.holders.now().unwrap() == [who]);
+    }
+
+    /// Runs `systole` on alpha while the strip answers. Gives its exit status and what it printed.
+    fn systole(&mut self, words: &str) -> (Option<i32>, String) {
+        let line = format!("systole {words} >/var/said 2>&1");
+        let mut command = self.pair.alpha.node.spawn("command", &["sh", "-c", &line]).unwrap();
+        self.wait(words, |_| !command.running());
+        let code = command.wait(DEADTIME).unwrap().and_then(|status| status.code());
+        (code, std::fs::read_to_string(self.pair.alpha.node.disk("/var/said")).unwrap())
+    }
+}
+
+fn fence(member: &Member) -> serde_json::Value {
+    crate::asked::told(&member.node).unwrap_or_default()["fences"][0].take()
+}
+
+#[test]
+fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
+    let mut rack = Rack::up();
+    let from = Instant::now();
+    assert!(signal(&rack.pair.alpha.node.pids(|_| true).unwrap(), Signal::STOP));
+    rack.serves("beta");
+    assert_eq!(rack.switched[0], "alpha/off", "{}", rack.pair.logs());
+    rack.wait("the power of alpha", |rack| rack.pair.alpha.node.is_on());
+
+    // It boots, and reaches the strip, but nothing of beta.
+    split(&rack.pair);
+    rack.pair.alpha.start();
+    rack.wait("alpha to give beta up", |rack| rack.pair.alpha.sees("beta") == "dead");
+    let since = Instant::now();
+    rack.wait("the time in which it would shoot", |_| since.elapsed() > 2 * INITDEAD);
+    assert_eq!(rack.switched, ["alpha/off", "alpha/on"], "{}", rack.pair.logs());
+    assert_eq!(rack.pair.holders.now().unwrap(), ["beta"], "{}", rack.pair.logs());
+    rack.pair.never_two(from);
+}
+
+/// The switch passes nothing between the two nodes, and everything else.
+fn split(pair: &Pair) {
+    for member in pair.both() {
+        let words = ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", "on"];
+        pair.lab.on_switch(&words).unwrap().ok("bridge").unwrap();
+    }
+}
+
+#[test]
+fn a_split_ends_with_the_owner_on_and_serving() {
+    let mut rack = Rack::up();
+    let from = Instant::now();
+    split(&rack.pair);
+    rack.wait("off and on", |rack| rack.switched.len() >= 2);
+    assert_eq!(rack.switched, ["beta/off", "beta/on"], "{}", rack.pair.logs());
+    rack.pair.undisturbed("alpha", from);
+}
+
+#[test]
+fn with_a_dark_device_the_group_waits_for_a_person() {
+    let mut rack = Rack::up();
+    rack.dark = true;
+    rack.pair.alpha.power_cut();
+    rack.wait("the reason", |rack| rack.pair.beta.shown()["troubles"].to_string().contains("503"));
+    let status = rack.pair.beta.systole(&["status"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(status.contains("takeover --now"), "{status}");
+    assert_eq!(rack.pair.holders.now().unwrap(), [""; 0], "{}", rack.pair.logs());
+    let taken = rack.pair.beta.systole(&["takeover", "--now"]);
+    assert_eq!(taken.code(), Some(0), "{}{}", taken.err, rack.pair.logs());
+    rack.serves("beta");
+}
+
+#[test]
+fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
+    let mut rack = Rack::new();
+    rack.pair.write("token", "hunter3\n", 0o600);
+    rack.pair.both_mut().into_iter().for_each(Member::start);
+    rack.wait("the finding", |rack| fence(&rack.pair.alpha)["fails"].is_string());
+    rack.serves("alpha");
+    let (code, page) = rack.systole("status");
+    assert!(code == Some(1) && page.contains("the fence of beta (http://192.168.1.100:8080) does not work"), "{page}");
+    let (code, said) = rack.systole("fence test beta --yes");
+    assert!(code == Some(1) && said.contains("answers 401"), "{said}");
+
+    rack.pair.write("token", "hunter2\n", 0o600);
+    for (words, expected, text) in [
+        ("alpha --yes", 1, "is this machine"),
+        ("beta", 1, "nobody is there who could agree"),
+        ("BETA --ask-only", 0, "beta is on"),
+    ] {
+        let (code, said) = rack.systole(&format!("fence test {words}"));
+        assert!(code == Some(expected) && said.contains(text) && rack.switched.is_empty(), "{words}: {said}");
+    }
+    rack.wait("a good test", |rack| fence(&rack.pair.alpha)["tested_ms"].is_u64());
+    rack.wait("level 4", |rack| rack.pair.alpha.shown()["level"] == 4);
+    let (code, said) = rack.systole("fence test beta --yes");
+    assert!(code == Some(0) && said.contains("has fallen silent"), "{said}");
+    assert_eq!(rack.switched[..2], ["beta/off", "beta/on"]);
+
+    let told =
+        rack.pair.alpha.sh("grep -rl hunter /var/lib/systole /run/systole; stat -c %a /var/lib/systole/accepted/ha.cf");
+    assert_eq!(told, "600\n");
+    assert!(!(rack.pair.logs() + &page).contains("hunter"));
+}
