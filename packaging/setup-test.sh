@@ -13,6 +13,8 @@ case "${1:-}" in
     packages="$packages caddy fonts-roboto-unhinted nginx"
     # Services that sites bring, and what they are watched by.
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
+    # Disks that fill up and forget, for PostgreSQL.
+    packages="$packages e2fsprogs mount python3"
     # Witnesses: a folder behind SSH, and what packaging/moto.sh needs.
     packages="$packages openssh-client openssh-server python3-venv"
     ;;

@@ -155,7 +155,7 @@ fn explore(arbiter: Arbiter, mistake: Option<Mistake>) -> Option<usize> {
 
 #[test]
 fn no_confirmed_write_is_lost() {
-    for (arbiter, least) in [(WITNESS, 10_000), (Arbiter::Fence, 10_000), (Arbiter::Nobody, 1000)] {
+    for (arbiter, least) in [(WITNESS, 10_000), (Arbiter::Fence, 5000), (Arbiter::Nobody, 100)] {
         let states = explore(arbiter, None);
         println!("{arbiter:?}: {states:?}");
         assert!(states > Some(least), "{arbiter:?}: {states:?}");

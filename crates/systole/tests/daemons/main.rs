@@ -30,6 +30,7 @@ mod order;
 mod pair;
 mod peers;
 mod pictures;
+mod postgresql;
 mod provider;
 mod pulse;
 mod reach;

@@ -1,0 +1,144 @@
+//! `postgresql-replica` under two real daemons, with Debian's PostgreSQL and clients that note every confirmed row.
+//! Not here: the right in virtual time (core, sim); how long clients wait (postgresql/measured.rs).
+
+mod disk;
+mod measured;
+mod misfortune;
+mod patroni;
+mod rows;
+mod session;
+mod site;
+mod systole;
+
+use crate::pair::{ADDRESS, signal};
+use disk::Disk;
+use rustix::process::Signal;
+use site::{ALPHA, BETA, Site, version};
+use std::io::Write;
+use std::time::Instant;
+use systole::{Systole, copy, psql};
+
+fn site(keeper: &'static Systole) -> Option<Site> {
+    if !Disk::can_be_made() {
+        // Past the capture of the test harness.
+        let _ =
+            writeln!(std::io::stderr(), "SKIPPED PostgreSQL: its disks are loop devices, and this machine has none");
+    }
+    Disk::can_be_made().then(|| Site::new(keeper))
+}
+
+/// That machine serves the clients, and has every row that was ever confirmed.
+#[track_caller]
+fn serves_all(site: &Site, machine: usize) {
+    site.wait("the address there", || site.pair.holders.now().unwrap() == [site.at(machine).name()]);
+    site.goes_on();
+    assert_eq!((site.rows().missing(ADDRESS).unwrap(), site.rows().twice()), (0, 0), "{}", site.logs());
+}
+
+/// Which directory holds the data: a base backup makes a new one.
+fn landmark(site: &Site, machine: usize) -> String {
+    site.at(machine).sh(&format!("stat -c '%i %W' /var/lib/postgresql/{}/main", version()))
+}
+
+fn timed(site: &Site, what: &str, from: Instant) {
+    println!("{what}: no row for {:.3?}", site.rows().longest_wait(from));
+}
+
+#[test]
+fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
+    let Some(mut site) = site(&Systole::Mounted) else { return };
+    let (begun, before) = (Instant::now(), [ALPHA, BETA].map(|machine| landmark(&site, machine)));
+    for (from, to) in [(ALPHA, BETA), (BETA, ALPHA)] {
+        let asked = Instant::now();
+        site.at(from).sh("systole standby");
+        serves_all(&site, to);
+        site.heals();
+        timed(&site, "planned move", asked);
+    }
+    site.pair.never_two(begun);
+    // It can be typed again at any time.
+    site.pair.both().into_iter().for_each(|member| _ = member.sh("systole copy setup"));
+
+    let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64());
+    signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL);
+    site.wait("a new line", || copy(&site, ALPHA)["number"].as_u64() > number);
+    site.heals();
+    timed(&site, "server of the standby killed", killed);
+
+    let cut = site.power_cut(BETA);
+    serves_all(&site, ALPHA);
+    timed(&site, "power cut of the standby", cut);
+    assert_eq!(copy(&site, ALPHA)["right"], "alpha");
+    site.power_on(BETA);
+    site.heals();
+    assert_eq!([ALPHA, BETA].map(|machine| landmark(&site, machine)), before, "no base backup was needed");
+    site.power_cut(ALPHA);
+    serves_all(&site, BETA);
+}
+
+#[test]
+fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
+    let Some(mut site) = site(&Systole::Mounted) else { return };
+    let before = landmark(&site, ALPHA);
+    // Something that only alpha has, and that nobody was promised.
+    psql(&site, ALPHA, "checkpoint");
+    let receiver = site.at(BETA).node.pids(|seen| seen.line.contains("walreceiver")).unwrap();
+    let sender = site.at(ALPHA).node.pids(|seen| seen.line.contains("walsender")).unwrap();
+    assert!(!receiver.is_empty() && signal(&sender, Signal::STOP));
+    psql(&site, ALPHA, "set synchronous_commit = local; create table unconfirmed ()");
+    let cut = site.power_cut(ALPHA);
+    serves_all(&site, BETA);
+    timed(&site, "power cut of the writer", cut);
+
+    site.power_on(ALPHA);
+    site.heals();
+    assert_eq!(landmark(&site, ALPHA), before, "no base backup was needed\n{}", site.logs());
+    site.at(BETA).sh("systole standby");
+    serves_all(&site, ALPHA);
+    assert_eq!(psql(&site, ALPHA, "select count(*) from pg_tables where tablename = $$unconfirmed$$"), "0");
+}
+
+#[test]
+fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside() {
+    let Some(mut site) = site(&Systole::Mounted) else { return };
+    site.power_cut(BETA);
+    serves_all(&site, ALPHA);
+    let cut = site.power_cut(ALPHA);
+    let last = site.rows().confirmed().iter().map(|row| row.number).max().unwrap();
+    site.power_on(BETA);
+    site.wait("beta to answer", || !copy(&site, BETA).is_null());
+    let refused = site.at(BETA).systole(&["takeover"]);
+    assert_eq!(refused.code(), Some(1), "{}{}", refused.out, site.logs());
+    assert!(!site.rows().go_on(cut), "{}", site.logs());
+
+    assert_eq!(site.at(BETA).systole(&["takeover", "--now"]).code(), Some(1), "{}", site.logs());
+    site.at(BETA).sh("systole takeover --now --accept-loss");
+    site.goes_on();
+    assert!(site.rows().missing(ADDRESS).unwrap() > 0, "that is what the person has accepted");
+    site.power_on(ALPHA);
+    site.heals();
+    let aside = site.at(ALPHA).sh("ls -d /var/lib/postgresql/*/main.aside-*");
+    let told = site.at(ALPHA).systole(&["status"]).out.split_whitespace().collect::<String>();
+    assert!(told.contains(aside.trim()), "{told}");
+    // The person looks into it.
+    let look = format!(
+        "cd {aside}printf 'local all all trust' >pg_hba.conf; touch postgresql.conf pg_ident.conf; rm standby.signal; \
+         echo 'select count(*) from orders where n = {last}' | \
+         setpriv --reuid=postgres /usr/lib/postgresql/{}/bin/postgres --single -D . postgres",
+        version()
+    );
+    assert!(site.at(ALPHA).sh(&look).contains("count = \"1\""));
+}
+
+#[test]
+fn without_a_witness_the_death_of_the_writer_waits_for_a_person() {
+    let Some(mut site) = site(&Systole::Unwitnessed) else { return };
+    let cut = site.power_cut(ALPHA);
+    site.wait("beta to say what a person can do", || {
+        site.at(BETA).sees("alpha") == "dead" && site.at(BETA).systole(&["status"]).out.contains("takeover")
+    });
+    assert_eq!(psql(&site, BETA, "select pg_is_in_recovery()"), "t");
+    assert!(!site.rows().go_on(cut), "{}", site.logs());
+    site.at(BETA).sh("systole takeover --now");
+    serves_all(&site, BETA);
+}

@@ -1,0 +1,66 @@
+//! A disk in memory with a real ext4: it can be full, it forgets in a power cut what nobody has synced, and no build on this host
+//! slows it down.
+//! Not here: what lies on it.
+
+use crate::pair::Member;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+use std::time::Instant;
+
+/// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
+const SHUT_DOWN: &str = "import fcntl, struct; fcntl.ioctl(0, 0x8004587d, struct.pack('I', 2))";
+
+/// A loop device. The kernel takes it away with its last user, however the test ends.
+pub struct Disk {
+    device: File,
+    place: &'static str,
+}
+
+fn run(command: &mut Command) -> String {
+    let done = command.env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").output().unwrap();
+    assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+    String::from_utf8(done.stdout).unwrap()
+}
+
+impl Disk {
+    pub fn can_be_made() -> bool {
+        File::open("/dev/loop-control").is_ok()
+    }
+
+    /// An empty one, which machines will mount at `place`.
+    pub fn new(place: &'static str) -> Disk {
+        let image = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
+        image.as_file().set_len(2 << 30).unwrap();
+        run(Command::new("mkfs.ext4").args(["-q", "-E", "lazy_itable_init=1,lazy_journal_init=1"]).arg(image.path()));
+        let path = run(Command::new("losetup").args(["--find", "--show"]).arg(image.path()));
+        let device = File::open(path.trim()).unwrap();
+        run(Command::new("losetup").args(["--detach", path.trim()]));
+        Disk { device, place }
+    }
+
+    /// Two machines that mount one disk see the same files, as on a NAS.
+    pub fn mount(&self, member: &Member) {
+        let (number, place) = (self.device.metadata().unwrap().rdev(), self.place);
+        let (major, minor) = (rustix::fs::major(number), rustix::fs::minor(number));
+        member.sh(&format!(
+            "mknod /dev/disk{minor} b {major} {minor} && mkdir -p {place} && mount -o noinit_itable /dev/disk{minor} {place}"
+        ));
+    }
+
+    /// Pulls the mains plug of the machine that has it; gives the moment.
+    pub fn power_cut(&self, member: &mut Member) -> Instant {
+        // Held open, or the end of the machine would unmount it in good order.
+        let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
+        let cut = member.power_cut();
+        run(Command::new("python3").args(["-Sc", SHUT_DOWN]).stdin(mounted));
+        cut
+    }
+
+    /// Leaves no block free, not even for root; or gives them back.
+    pub fn fill(&self, member: &Member, full: bool) {
+        let file = format!("{}/filler", self.place);
+        let fill = format!("fallocate -l 2G {file}; cat /dev/zero >{file}.rest; true");
+        member.sh(&if full { fill } else { format!("rm -f {file} {file}.rest") });
+    }
+}

@@ -1,0 +1,174 @@
+//! The same seeded misfortunes for Patroni and Systole, side by side: is a confirmed row lost, and how long do clients wait?
+//! `make chaos-data` runs it. `CHAOS_ASYNC=1` has the clients commit without the standby, and then it must fail.
+//! Not here: the misfortunes themselves (misfortune.rs).
+
+use super::misfortune::{Kind, Misfortune, Whom};
+use super::patroni::Patroni;
+use super::site::{ALPHA, BETA, Site, THIRD, card};
+use super::systole::Systole;
+use crate::stalls::{Dice, number};
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use systole_lab::Turn;
+
+/// A misfortune lasts until rows are confirmed again, at most so long, and then up to four seconds more.
+const LONGEST: Duration = Duration::from_secs(35);
+/// Who is not whole so long after everything was mended needs a person.
+const HEALING: Duration = Duration::from_secs(90);
+const LOOK: Duration = Duration::from_millis(250);
+
+/// One turn, the same for both.
+#[derive(Debug, Clone, Copy)]
+struct Plan {
+    misfortune: Misfortune,
+    lingers: Duration,
+    /// It is mended before anybody need have dealt with it.
+    short: bool,
+    /// The next one comes so long after the mending, whole or not.
+    hurry: Option<Duration>,
+}
+
+struct Column {
+    name: &'static str,
+    site: Site,
+    whole: bool,
+    /// The longest wait of the clients in each misfortune that hit a whole cluster and was not short.
+    waits: BTreeMap<Misfortune, Vec<Duration>>,
+    persons: u32,
+}
+
+fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
+    let end = Instant::now() + limit;
+    while !condition() {
+        if Instant::now() >= end {
+            return false;
+        }
+        sleep(LOOK);
+    }
+    true
+}
+
+impl Column {
+    fn new(name: &'static str, site: Site) -> Column {
+        Column { name, site, whole: true, waits: BTreeMap::new(), persons: 0 }
+    }
+
+    /// Gives a few words for the line of this turn.
+    fn suffer(&mut self, plan: Plan) -> String {
+        let (one, from) = (plan.misfortune, Instant::now());
+        let machine = one.machine(&self.site);
+        one.strike(&mut self.site, machine);
+        let (struck, long) = (Instant::now(), !plan.short && one.leaves_a_writer());
+        if long {
+            within(LONGEST, || self.site.rows().go_on(struck));
+        }
+        sleep(plan.lingers);
+        let wait = self.site.rows().longest_wait(from);
+        if long && self.whole {
+            self.waits.entry(one).or_default().push(wait);
+        }
+        one.mend(&mut self.site, machine);
+        let mended = Instant::now();
+        match plan.hurry {
+            Some(pause) => sleep(pause),
+            None => self.heal(),
+        }
+        self.whole = plan.hurry.is_none();
+        let (wait, all) = (wait.as_secs_f64(), self.site.rows().longest_wait(from).as_secs_f64());
+        format!("{} {wait:6.2} {all:6.2} {:5.1}", self.name, mended.elapsed().as_secs_f64())
+    }
+
+    fn is_whole(&self, from: Instant) -> bool {
+        self.site.rows().go_on(from) && self.site.keeper.is_whole(&self.site)
+    }
+
+    /// The person of this test switches everything off and on.
+    fn heal(&mut self) {
+        for _ in 0..3 {
+            let from = Instant::now();
+            // What they say may be from before the misfortune: it has to hold for a while.
+            let holds = || self.is_whole(from) && !within(8 * LOOK, || !self.is_whole(from));
+            if within(HEALING, holds) {
+                return;
+            }
+            println!("{} needs a person\n{}", self.name, self.site.logs());
+            self.persons += 1;
+            for machine in [THIRD, ALPHA, BETA] {
+                self.site.power_cut(machine);
+                self.site.power_on(machine);
+            }
+        }
+    }
+
+    fn missing(&self) -> usize {
+        let mut missing = None;
+        self.site.wait("the rows of the writer", || {
+            missing = self.site.rows().missing(card(self.site.writer())).ok();
+            missing.is_some()
+        });
+        missing.unwrap()
+    }
+
+    fn waited(&self, one: Misfortune) -> String {
+        let mut waits: Vec<f64> = self.waits.get(&one).into_iter().flatten().map(Duration::as_secs_f64).collect();
+        waits.sort_by(f64::total_cmp);
+        let Some(worst) = waits.last() else { return "-".to_owned() };
+        format!("{:.2} s, at worst {worst:.2} ({} times)", waits[waits.len() / 2], waits.len())
+    }
+}
+
+fn report(columns: &[Column; 2]) {
+    let line = |what: &str, cell: &dyn Fn(&Column) -> String| {
+        println!("| {what} | {} |", columns.each_ref().map(cell).join(" | "));
+    };
+    println!("\n| | Patroni, etcd on three machines | Systole, two machines and a folder |\n| --- | --- | --- |");
+    line("rows confirmed", &|column| column.site.rows().confirmed().len().to_string());
+    line("confirmed rows missing", &|column| column.missing().to_string());
+    line("numbers confirmed twice", &|column| column.site.rows().twice().to_string());
+    line("not whole again without a person", &|column| column.persons.to_string());
+    line("lines that a person wrote", &|column| column.site.lines.len().to_string());
+    let first = [(Kind::PowerCut, Whom::Writer), (Kind::PowerCut, Whom::Standby), (Kind::Move, Whom::Writer)];
+    let first = first.map(|(kind, whom)| Misfortune(kind, whom));
+    for one in first.iter().chain(columns[1].waits.keys().filter(|one| !first.contains(one))) {
+        line(&format!("no row: {one}"), &|column| column.waited(*one));
+    }
+}
+
+#[test]
+#[ignore = "minutes; make chaos-data"]
+fn the_same_misfortunes_for_patroni_and_systole() {
+    let _alone = Turn::alone();
+    let (seed, minutes) = (number("CHAOS_SEED", std::process::id().into()), number("CHAOS_MINUTES", 7));
+    println!(
+        "CHAOS_SEED={seed}\nSeconds: the longest without a row until the mending, and in all; from the mending to the next turn."
+    );
+    let mut columns = [Column::new("Patroni", Site::new(&Patroni)), Column::new("Systole", Site::new(&Systole::Nas))];
+    let (start, mut dice, mut deck, mut turns) = (Instant::now(), Dice::new(seed, 0), Vec::new(), 0);
+    while start.elapsed().as_secs() < 60 * minutes {
+        if deck.is_empty() {
+            deck = Misfortune::deck(&mut dice);
+        }
+        let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
+        let (short, hurry) = (dice.next().is_multiple_of(5), dice.next().is_multiple_of(5).then_some(pause));
+        let (plan, at) = (Plan { misfortune: deck.pop().unwrap(), lingers, short, hurry }, start.elapsed().as_secs());
+        let said = std::thread::scope(|scope| {
+            columns.each_mut().map(|column| scope.spawn(move || column.suffer(plan))).map(|turn| turn.join().unwrap())
+        });
+        let marks = format!("{}{}", if short { ", short" } else { "" }, if hurry.is_some() { ", no rest" } else { "" });
+        let load = std::fs::read_to_string("/proc/loadavg").unwrap();
+        println!(
+            "{at:>5} s  {:<46} {}  load {}{marks}",
+            plan.misfortune,
+            said.join("   "),
+            load.split(' ').next().unwrap()
+        );
+        turns += 1;
+    }
+    columns.iter_mut().for_each(Column::heal);
+    println!("\nCHAOS_SEED={seed}, {turns} misfortunes in {} s", start.elapsed().as_secs());
+    report(&columns);
+    let systole = &columns[1];
+    assert_eq!((systole.missing(), systole.site.rows().twice()), (0, 0), "rows missing, and numbers confirmed twice");
+    assert_eq!(systole.persons, 0, "it needed a person");
+}

@@ -1,0 +1,152 @@
+//! What can happen to a data base on two machines with a third beside them, and how it is mended.
+//! Not here: when, and what it costs (measured.rs).
+
+use super::site::{ALPHA, BETA, Site, THIRD};
+use crate::pair::signal;
+use crate::stalls::Dice;
+use rustix::process::Signal;
+use std::fmt;
+use std::time::{Duration, Instant};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    PowerCut,
+    /// The one that is hit comes back first.
+    PowerCutOfBoth,
+    /// The other one goes on alone for a while and dies too; the outdated one comes back first.
+    OneAfterTheOther,
+    /// The two do not reach each other. Clients and the third machine reach both.
+    Split,
+    SilentPort,
+    StandsStill,
+    FullDisk,
+    Killed,
+    Move,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Whom {
+    Writer,
+    Standby,
+    Third,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Misfortune(pub Kind, pub Whom);
+
+/// Those whose times stand in the table come more often.
+const ALL: [(Kind, Whom, u64); 17] = [
+    (Kind::PowerCut, Whom::Writer, 4),
+    (Kind::PowerCut, Whom::Standby, 3),
+    (Kind::PowerCut, Whom::Third, 1),
+    (Kind::PowerCutOfBoth, Whom::Writer, 1),
+    (Kind::PowerCutOfBoth, Whom::Standby, 1),
+    (Kind::OneAfterTheOther, Whom::Writer, 1),
+    (Kind::OneAfterTheOther, Whom::Standby, 1),
+    (Kind::Split, Whom::Writer, 2),
+    (Kind::SilentPort, Whom::Writer, 1),
+    (Kind::SilentPort, Whom::Standby, 1),
+    (Kind::StandsStill, Whom::Writer, 2),
+    (Kind::StandsStill, Whom::Standby, 1),
+    (Kind::FullDisk, Whom::Writer, 1),
+    (Kind::FullDisk, Whom::Standby, 1),
+    (Kind::Killed, Whom::Writer, 1),
+    (Kind::Killed, Whom::Standby, 2),
+    (Kind::Move, Whom::Writer, 3),
+];
+
+/// How long a machine that comes back first is alone.
+const HEAD_START: Duration = Duration::from_secs(5);
+
+fn split(site: &Site, on: &str) {
+    for member in site.pair.both() {
+        let words = ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", on];
+        site.pair.lab.on_switch(&words).unwrap().ok("bridge").unwrap();
+    }
+}
+
+fn signal_all(site: &Site, machine: usize, name: Option<&str>, which: Signal) {
+    // Twice, for what was born in between.
+    for _ in 0..2 {
+        signal(&site.at(machine).node.pids(|seen| name.is_none_or(|name| seen.name == name)).unwrap(), which);
+    }
+}
+
+impl Misfortune {
+    /// Every one as often as its weight says, in an order by the dice.
+    pub fn deck(dice: &mut Dice) -> Vec<Misfortune> {
+        let mut deck: Vec<_> =
+            ALL.iter().flat_map(|&(kind, whom, weight)| (0..weight).map(move |_| Misfortune(kind, whom))).collect();
+        deck.sort_by_cached_key(|_| dice.next());
+        deck
+    }
+
+    pub fn machine(self, site: &Site) -> usize {
+        match self.1 {
+            Whom::Writer => site.writer(),
+            Whom::Standby => ALPHA + BETA - site.writer(),
+            Whom::Third => THIRD,
+        }
+    }
+
+    pub fn strike(self, site: &mut Site, machine: usize) {
+        match self.0 {
+            Kind::PowerCut | Kind::OneAfterTheOther => _ = site.power_cut(machine),
+            Kind::PowerCutOfBoth => _ = [site.power_cut(machine), site.power_cut(1 - machine)],
+            Kind::Split => split(site, "on"),
+            Kind::SilentPort => _ = site.at(machine).node.silence(true).unwrap(),
+            Kind::StandsStill => {
+                site.at(machine).node.silence(true).unwrap();
+                signal_all(site, machine, None, Signal::STOP);
+            }
+            Kind::FullDisk => site.fill(machine, true),
+            Kind::Killed => signal_all(site, machine, Some("postgres"), Signal::KILL),
+            // It may be refused, right after another misfortune.
+            Kind::Move => _ = site.at(machine).node.sh(&site.keeper.moves(machine)),
+        }
+    }
+
+    /// Can anybody write before it is mended?
+    pub fn leaves_a_writer(self) -> bool {
+        self.0 != Kind::PowerCutOfBoth
+    }
+
+    pub fn mend(self, site: &mut Site, machine: usize) {
+        match self.0 {
+            Kind::PowerCut => site.power_on(machine),
+            Kind::PowerCutOfBoth | Kind::OneAfterTheOther => {
+                if self.0 == Kind::OneAfterTheOther {
+                    site.power_cut(1 - machine);
+                }
+                let from = Instant::now();
+                site.power_on(machine);
+                std::thread::sleep(HEAD_START.saturating_sub(from.elapsed()));
+                site.power_on(1 - machine);
+            }
+            Kind::Split => split(site, "off"),
+            Kind::SilentPort | Kind::StandsStill => {
+                site.at(machine).node.silence(false).unwrap();
+                signal_all(site, machine, None, Signal::CONT);
+            }
+            Kind::FullDisk => site.fill(machine, false),
+            Kind::Killed | Kind::Move => {}
+        }
+    }
+}
+
+impl fmt::Display for Misfortune {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let who = ["the writer", "the standby", "the third machine"][self.1 as usize];
+        f.pad(&match self.0 {
+            Kind::PowerCut => format!("power cut of {who}"),
+            Kind::PowerCutOfBoth => format!("power cut of both, {who} back first"),
+            Kind::OneAfterTheOther => format!("power cut of {who}, later of the other"),
+            Kind::Split => "the two lose each other".to_owned(),
+            Kind::SilentPort => format!("{who} is cut from all"),
+            Kind::StandsStill => format!("{who} stands still"),
+            Kind::FullDisk => format!("full disk of {who}"),
+            Kind::Killed => format!("PostgreSQL of {who} killed"),
+            Kind::Move => "planned move".to_owned(),
+        })
+    }
+}

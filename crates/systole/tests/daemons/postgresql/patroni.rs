@@ -1,0 +1,119 @@
+//! PostgreSQL under Patroni in synchronous mode, with etcd on all three machines: what Systole is measured against.
+//! Not here: the machines (site.rs); an address that follows Patroni (follow.rs).
+
+use super::rows::{TABLE, Way};
+use super::site::{ALPHA, BETA, Keeper, Site, THIRD, card, version};
+use systole_lab::NAMES;
+
+pub struct Patroni;
+
+/// `ttl` and `loop_wait` are the least that Patroni 4 allows. It gives a silent standby up as soon as Systole's script does.
+fn patroni_yml(machine: usize) -> String {
+    let (name, ip, version) = (NAMES[machine], card(machine), version());
+    let etcd = [ALPHA, BETA, THIRD].map(|machine| format!("{}:2379", card(machine))).join(",");
+    format!(
+        "scope: shop
+name: {name}
+restapi:
+  listen: {ip}:8008
+  connect_address: {ip}:8008
+etcd3:
+  hosts: {etcd}
+bootstrap:
+  dcs:
+    ttl: 20
+    loop_wait: 1
+    retry_timeout: 5
+    synchronous_mode: true
+    postgresql:
+      use_pg_rewind: true
+      remove_data_directory_on_rewind_failure: true
+      remove_data_directory_on_diverged_timelines: true
+      parameters:
+        wal_sender_timeout: 3s
+postgresql:
+  listen: 0.0.0.0:5432
+  connect_address: {ip}:5432
+  bin_dir: /usr/lib/postgresql/{version}/bin
+  data_dir: /var/lib/postgresql/shop
+  authentication:
+    superuser:
+      username: postgres
+      password: one
+    replication:
+      username: copy
+      password: two
+  pg_hba:
+    - host all,replication all 192.168.1.0/30 scram-sha-256
+    - host all,replication all 127.0.0.1/32 scram-sha-256
+"
+    )
+}
+
+fn etcd_defaults(machine: usize) -> String {
+    let all = [ALPHA, BETA, THIRD].map(|machine| format!("etcd{machine}=http://{}:2380", card(machine))).join(",");
+    let ip = card(machine);
+    format!(
+        "ETCD_NAME=etcd{machine}
+ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380
+ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379
+ETCD_INITIAL_ADVERTISE_PEER_URLS=http://{ip}:2380
+ETCD_ADVERTISE_CLIENT_URLS=http://{ip}:2379
+ETCD_INITIAL_CLUSTER={all}
+"
+    )
+}
+
+fn says_yes(site: &Site, machine: usize, page: &str) -> bool {
+    let page = format!("http://{}:{page}", card(machine));
+    site.at(machine).node.run(&["curl", "-sfm2", &page]).is_ok_and(|done| done.status.success())
+}
+
+impl Keeper for Patroni {
+    fn set_up(&self, site: &mut Site) {
+        for machine in [ALPHA, BETA] {
+            site.writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
+            // The line for the clients counts on neither side.
+            site.at(machine).sh("echo '    - host all postgres 192.168.1.100/32 trust' >>/etc/patroni.yml");
+        }
+        for machine in [THIRD, ALPHA, BETA] {
+            site.writes(machine, "/etc/default/etcd", &etcd_defaults(machine));
+            self.boot(site, machine);
+        }
+        site.wait("Patroni's two copies", || self.is_whole(site));
+        let both =
+            format!("host={},{} user=postgres password=one target_session_attrs=read-write", card(ALPHA), card(BETA));
+        site.at(ALPHA).sh(&format!("psql '{both}' -c '{TABLE}'"));
+    }
+
+    /// Both are started again when they end, as by a unit.
+    fn boot(&self, site: &mut Site, machine: usize) {
+        let etcd = "set -a; . /etc/default/etcd; while :; do etcd --data-dir /var/lib/etcd; sleep 1; done";
+        site.spawn(machine, "etcd", etcd);
+        if machine != THIRD {
+            let patroni = "install -d -o postgres /run/postgresql; while :; do HOME=/var/lib/postgresql \
+                           setpriv --reuid=postgres --regid=postgres --clear-groups patroni /etc/patroni.yml; sleep 1; done";
+            site.spawn(machine, "patroni", patroni);
+        }
+    }
+
+    fn is_whole(&self, site: &Site) -> bool {
+        let led =
+            |leader: usize| says_yes(site, 1 - leader, "8008/synchronous") && says_yes(site, leader, "8008/primary");
+        (led(ALPHA) || led(BETA))
+            && [ALPHA, BETA, THIRD].into_iter().all(|machine| says_yes(site, machine, "2379/health"))
+    }
+
+    fn moves(&self, from: usize) -> String {
+        format!(
+            "patronictl -c /etc/patroni.yml switchover --leader {} --candidate {} --force",
+            NAMES[from],
+            NAMES[1 - from]
+        )
+    }
+
+    /// Clients that know both machines: no proxy and no address stands between, which would cost it time and lines.
+    fn ways(&self) -> Vec<Way> {
+        [ALPHA, BETA].map(|machine| Way { address: card(machine), timed: true }).into()
+    }
+}

@@ -1,0 +1,167 @@
+//! Clients that write numbered rows and note each that was confirmed, and what became of those rows. The server gives the number,
+//! one more than its highest: two writers, or one that has forgotten, give a number twice.
+//! Not here: the protocol (session.rs).
+
+use super::session::Session;
+use crate::stalls::number;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Result;
+use std::net::Ipv4Addr;
+use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::{JoinHandle, sleep};
+use std::time::{Duration, Instant};
+use systole_lab::Client;
+
+pub const TABLE: &str = "create table orders (n bigint primary key, tag bigint)";
+/// After so long without an answer a client looks whether anybody still works on its row.
+const DOUBT: Duration = Duration::from_millis(100);
+/// Between two tries, and between the rows of a client that is not timed.
+const SLOWLY: Duration = Duration::from_millis(50);
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Where one client writes.
+#[derive(Debug, Clone, Copy)]
+pub struct Way {
+    pub address: Ipv4Addr,
+    /// It writes as fast as it can, and its waits are measured. The others find a writer that should be none.
+    pub timed: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Confirmed {
+    pub number: u64,
+    pub tag: u64,
+    pub way: Way,
+    pub sent: Instant,
+    pub at: Instant,
+}
+
+#[derive(Default)]
+struct Book {
+    confirmed: Mutex<Vec<Confirmed>>,
+    tags: AtomicU64,
+    closed: AtomicBool,
+}
+
+pub struct Rows {
+    book: Arc<Book>,
+    network: Arc<File>,
+    clients: Vec<JoinHandle<()>>,
+}
+
+fn in_network<T: Send + 'static>(network: &Arc<File>, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let network = Arc::clone(network);
+    std::thread::spawn(move || {
+        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+        work()
+    })
+}
+
+impl Rows {
+    pub fn start(client: &Client, ways: &[Way]) -> Rows {
+        let network = Arc::new(File::open(format!("/proc/{}/ns/net", client.pid())).unwrap());
+        let book = Arc::<Book>::default();
+        let start = |&way: &Way| {
+            let book = Arc::clone(&book);
+            in_network(&network, move || {
+                while book.write(way).is_err() && book.is_open() {
+                    sleep(if way.timed { SLOWLY / 2 } else { SLOWLY * 4 });
+                }
+            })
+        };
+        let clients = ways.iter().map(start).collect();
+        Rows { book, network, clients }
+    }
+
+    /// In the order of their confirmation.
+    pub fn confirmed(&self) -> MutexGuard<'_, Vec<Confirmed>> {
+        self.book.confirmed.lock().unwrap()
+    }
+
+    /// Was a row confirmed that a timed client sent after that moment?
+    pub fn go_on(&self, from: Instant) -> bool {
+        self.confirmed().iter().rev().take_while(|row| row.at > from).any(|row| row.way.timed && row.sent > from)
+    }
+
+    /// The longest time without a row of a timed client, between that moment and this one.
+    pub fn longest_wait(&self, from: Instant) -> Duration {
+        let confirmed = self.confirmed();
+        let times =
+            confirmed.iter().rev().take_while(|row| row.at > from).filter(|row| row.way.timed).map(|row| row.at);
+        let times: Vec<Instant> = [Instant::now()].into_iter().chain(times).chain([from]).collect();
+        times.windows(2).map(|pair| pair[0] - pair[1]).max().unwrap_or_default()
+    }
+
+    /// How many of the rows confirmed so far the server at that address lacks.
+    pub fn missing(&self, address: Ipv4Addr) -> Result<usize> {
+        let confirmed: Vec<String> = self.confirmed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
+        let ask = move || Session::open(address, "")?.ask("select n || ' ' || tag from orders", 30 * PATIENCE);
+        let there: BTreeSet<String> = in_network(&self.network, ask).join().unwrap()?.into_iter().collect();
+        Ok(confirmed.iter().filter(|row| !there.contains(*row)).count())
+    }
+
+    /// How many numbers were confirmed a second time.
+    pub fn twice(&self) -> usize {
+        let confirmed = self.confirmed();
+        confirmed.len() - confirmed.iter().map(|row| row.number).collect::<BTreeSet<_>>().len()
+    }
+}
+
+impl Drop for Rows {
+    fn drop(&mut self) {
+        self.book.closed.store(true, Ordering::Relaxed);
+        self.clients.drain(..).for_each(|client| drop(client.join()));
+    }
+}
+
+impl Book {
+    fn is_open(&self) -> bool {
+        !self.closed.load(Ordering::Relaxed)
+    }
+
+    /// One connection, until it fails.
+    fn write(&self, way: Way) -> Result<()> {
+        let name = format!("client {}", self.tags.fetch_add(1, Ordering::Relaxed));
+        let commit = if number("CHAOS_ASYNC", 0) == 0 { "on" } else { "local" };
+        let pause = if way.timed { Duration::from_millis(number("CHAOS_PAUSE_MS", 0)) } else { SLOWLY };
+        let mut session =
+            Session::open(way.address, &format!("application_name\0{name}\0synchronous_commit\0{commit}\0"))?;
+        while self.is_open() && session.ask("select pg_is_in_recovery()", PATIENCE)? == ["t"] {
+            sleep(SLOWLY);
+        }
+        while self.is_open() {
+            let (tag, sent) = (self.tags.fetch_add(1, Ordering::Relaxed), Instant::now());
+            session.send(&format!(
+                "insert into orders select coalesce(max(n), 0) + 1, {tag} from orders on conflict do nothing returning n"
+            ))?;
+            if let Some(number) = self.outcome(&mut session, way, &name)?.first() {
+                let mut confirmed = self.confirmed.lock().unwrap();
+                confirmed.push(Confirmed { number: number.parse().unwrap(), tag, way, sent, at: Instant::now() });
+            }
+            sleep(pause);
+        }
+        Ok(())
+    }
+
+    /// Waits as long as an answer may come, for a late one is a confirmation too. TCP by itself would take seconds to find that
+    /// another machine has the address, so a second connection asks.
+    fn outcome(&self, session: &mut Session, way: Way, name: &str) -> Result<Vec<String>> {
+        let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
+        let mut forgotten = false;
+        loop {
+            let patience = if way.timed { DOUBT } else { PATIENCE };
+            if let Some(answer) = session.answer(if forgotten { DOUBT / 10 } else { patience })? {
+                return answer.map_err(std::io::Error::other);
+            }
+            if forgotten || !self.is_open() {
+                return Err(std::io::ErrorKind::TimedOut.into());
+            }
+            let asked = Session::open(way.address, "").and_then(|mut second| second.ask(&works, PATIENCE));
+            forgotten = asked.is_ok_and(|rows| rows.is_empty());
+        }
+    }
+}

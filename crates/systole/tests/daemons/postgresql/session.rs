@@ -1,0 +1,80 @@
+//! One connection to PostgreSQL, without a password and with simple queries: `psql` for each row would cost more than the server.
+//! Not here: what is asked (rows.rs).
+
+use std::io::{Error, ErrorKind, Read, Result, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::Duration;
+
+/// A machine in the lab answers at once or never, so a client may try often.
+const CONNECT: Duration = Duration::from_millis(50);
+const GREETING: Duration = Duration::from_secs(2);
+
+pub struct Session {
+    stream: TcpStream,
+    /// What has come of the answer so far.
+    input: Vec<u8>,
+    rows: Vec<String>,
+    error: Option<String>,
+}
+
+/// The first column of each row, or the server's error.
+pub type Answer = std::result::Result<Vec<String>, String>;
+
+fn framed(kind: &[u8], body: &[u8]) -> Vec<u8> {
+    [kind, &u32::try_from(body.len() + 4).unwrap().to_be_bytes(), body].concat()
+}
+
+impl Session {
+    /// `settings` are names and values, each ended by a zero.
+    pub fn open(address: Ipv4Addr, settings: &str) -> Result<Session> {
+        let mut stream = TcpStream::connect_timeout(&(address, 5432).into(), CONNECT)?;
+        stream.set_nodelay(true)?;
+        stream.write_all(&framed(b"", format!("\0\x03\0\0user\0postgres\0{settings}\0").as_bytes()))?;
+        let mut session = Session { stream, input: Vec::new(), rows: Vec::new(), error: None };
+        session.answer(GREETING)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?;
+        Ok(session)
+    }
+
+    pub fn send(&mut self, sql: &str) -> Result<()> {
+        self.stream.write_all(&framed(b"Q", format!("{sql}\0").as_bytes()))
+    }
+
+    pub fn ask(&mut self, sql: &str, patience: Duration) -> Result<Vec<String>> {
+        self.send(sql)?;
+        self.answer(patience)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)
+    }
+
+    /// Nothing if the server is silent for so long; it may be asked again. An answer is whole only after its commit.
+    pub fn answer(&mut self, patience: Duration) -> Result<Option<Answer>> {
+        self.stream.set_read_timeout(Some(patience))?;
+        loop {
+            while let Some((kind, body)) = self.message() {
+                match kind {
+                    b'D' => self.rows.push(String::from_utf8_lossy(&body[6..]).into_owned()),
+                    b'E' => self.error = Some(String::from_utf8_lossy(&body).replace('\0', " ")),
+                    b'Z' => {
+                        let rows = std::mem::take(&mut self.rows);
+                        return Ok(Some(self.error.take().map_or(Ok(rows), Err)));
+                    }
+                    _ => {}
+                }
+            }
+            let mut buffer = [0; 1024];
+            match self.stream.read(&mut buffer) {
+                Ok(0) => return Err(Error::other(self.error.take().unwrap_or_default())),
+                Ok(count) => self.input.extend_from_slice(&buffer[..count]),
+                Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn message(&mut self) -> Option<(u8, Vec<u8>)> {
+        let end = u32::from_be_bytes(self.input.get(1..5)?.try_into().ok()?) as usize + 1;
+        let message = (self.input[0], self.input.get(5..end)?.to_vec());
+        self.input.drain(..end);
+        Some(message)
+    }
+}

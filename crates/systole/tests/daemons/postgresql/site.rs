@@ -1,0 +1,162 @@
+//! Two machines with PostgreSQL, a third one, and clients that write: what Systole and Patroni have in common here.
+//! Not here: what a person does to set either up (systole.rs, patroni.rs).
+
+use super::disk::Disk;
+use super::rows::{Rows, Way};
+use crate::pair::{Member, Pair};
+use crate::witness::three;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::time::Instant;
+use systole_lab::{CARDS, Prober, Process, last_lines};
+
+/// Machines go by their numbers.
+pub const ALPHA: usize = 0;
+pub const BETA: usize = 1;
+pub const THIRD: usize = 2;
+
+/// What keeps the data base running.
+pub trait Keeper: Sync {
+    /// From machines without a file to a cluster that has the table. Every line of the person goes through [`Site::writes`] or
+    /// [`Site::types`].
+    fn set_up(&self, site: &mut Site);
+    /// Starts what that machine starts when it boots.
+    fn boot(&self, site: &mut Site, machine: usize);
+    /// Does it say that it could lose either machine?
+    fn is_whole(&self, site: &Site) -> bool;
+    /// The command that hands the writing over to the other machine.
+    fn moves(&self, from: usize) -> String;
+    fn ways(&self) -> Vec<Way>;
+}
+
+pub struct Site {
+    // Dropped in this order: clients, programs, machines, disks.
+    rows: Option<Rows>,
+    programs: Vec<(usize, Process)>,
+    third: Member,
+    pub pair: Pair,
+    disks: [Disk; 3],
+    /// A folder that both nodes mount.
+    pub shared: Option<Disk>,
+    pub keeper: &'static dyn Keeper,
+    /// What the person wrote and typed. A line that is the same on several machines counts once.
+    pub lines: BTreeSet<String>,
+}
+
+pub fn card(machine: usize) -> Ipv4Addr {
+    [CARDS[0], CARDS[1], crate::witness::THIRD][machine].parse().unwrap()
+}
+
+/// The newest version of PostgreSQL that is installed.
+pub fn version() -> u32 {
+    let installed = std::fs::read_dir("/usr/lib/postgresql").expect("packaging/setup-test.sh installs PostgreSQL");
+    installed.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).max().unwrap()
+}
+
+impl Site {
+    /// Set up, whole, and written to.
+    pub fn new(keeper: &'static dyn Keeper) -> Site {
+        let (mut pair, third) = three("", "");
+        pair.prober = Prober::default();
+        let (disks, lines) = (std::array::from_fn(|_| Disk::new("/var/lib")), BTreeSet::new());
+        let mut site = Site { rows: None, programs: Vec::new(), third, pair, disks, shared: None, keeper, lines };
+        for machine in [ALPHA, BETA, THIRD] {
+            site.disks[machine].mount(site.at(machine));
+            site.at(machine).sh("rm /etc/ha.d/*; mkdir /var/lib/heartbeat; install -d -o postgres /var/lib/postgresql");
+        }
+        keeper.set_up(&mut site);
+        site.rows = Some(Rows::start(&site.pair.client, &keeper.ways()));
+        site.heals();
+        site
+    }
+
+    pub fn at(&self, machine: usize) -> &Member {
+        [&self.pair.alpha, &self.pair.beta, &self.third][machine]
+    }
+
+    pub fn at_mut(&mut self, machine: usize) -> &mut Member {
+        self.with_disk(machine).0
+    }
+
+    fn with_disk(&mut self, machine: usize) -> (&mut Member, &Disk) {
+        let [alpha, beta] = self.pair.both_mut();
+        ([alpha, beta, &mut self.third].into_iter().nth(machine).unwrap(), &self.disks[machine])
+    }
+
+    pub fn rows(&self) -> &Rows {
+        self.rows.as_ref().unwrap()
+    }
+
+    pub fn writes(&mut self, machine: usize, path: &str, text: &str) {
+        self.lines.extend(text.lines().map(str::to_owned));
+        self.at(machine).node.write(path, text, 0o644).unwrap();
+    }
+
+    /// Gives what the command printed.
+    pub fn types(&mut self, machine: usize, command: &str) -> String {
+        self.lines.insert(command.to_owned());
+        self.at(machine).sh(command)
+    }
+
+    /// A program that runs on until the machine ends.
+    pub fn spawn(&mut self, machine: usize, name: &str, line: &str) {
+        let process = self.at(machine).node.spawn(name, &["bash", "-c", line]).unwrap();
+        self.programs.push((machine, process));
+    }
+
+    pub fn power_cut(&mut self, machine: usize) -> Instant {
+        let (member, disk) = self.with_disk(machine);
+        let cut = disk.power_cut(member);
+        self.programs.retain(|(on, _)| *on != machine);
+        cut
+    }
+
+    pub fn power_on(&mut self, machine: usize) {
+        let (member, disk) = self.with_disk(machine);
+        member.node.power_on().unwrap();
+        disk.mount(member);
+        self.keeper.boot(self, machine);
+    }
+
+    pub fn fill(&self, machine: usize, full: bool) {
+        self.disks[machine].fill(self.at(machine), full);
+    }
+
+    /// The machine that was the last to confirm a row at its own address.
+    pub fn writer(&self) -> usize {
+        let confirmed = self.rows().confirmed();
+        let mut machines =
+            confirmed.iter().rev().map(|row| [ALPHA, BETA].into_iter().find(|at| card(*at) == row.way.address));
+        machines.find_map(|machine| machine).unwrap_or(ALPHA)
+    }
+
+    #[track_caller]
+    pub fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
+        if let Err(error) = self.pair.until(what, |_| Ok(condition().then_some(()))) {
+            panic!("{error:#}\n{}", self.logs());
+        }
+    }
+
+    #[track_caller]
+    pub fn goes_on(&self) {
+        let from = Instant::now();
+        self.wait("a confirmed row", || self.rows().go_on(from));
+    }
+
+    #[track_caller]
+    pub fn heals(&self) {
+        self.wait("two whole copies", || self.keeper.is_whole(self));
+        self.goes_on();
+    }
+
+    /// The end of what every program and server has said.
+    pub fn logs(&self) -> String {
+        let places = [ALPHA, BETA].map(|machine| self.at(machine).node.disk("/var/log/postgresql"));
+        let places = places.into_iter().chain([self.pair.lab.directory().join("logs")]);
+        let files = places.flat_map(|place| std::fs::read_dir(place).into_iter().flatten().flatten());
+        let ends =
+            files.map(|file| (file.path(), String::from_utf8_lossy(&std::fs::read(file.path()).unwrap()).into_owned()));
+        let ends = ends.filter(|(_, text)| !text.is_empty());
+        ends.map(|(path, text)| format!("--- {}\n{}\n", path.display(), last_lines(&text, 40))).collect()
+    }
+}

@@ -1,0 +1,121 @@
+//! PostgreSQL under Systole, set up as docs/postgresql.md says.
+//! Not here: the machines (site.rs).
+
+use super::disk::Disk;
+use super::rows::{TABLE, Way};
+use super::site::{ALPHA, BETA, Keeper, Site, THIRD, card, version};
+use crate::asked;
+use crate::pair::{ADDRESS, write};
+use serde_json::Value;
+
+const SCRIPT: &str = include_str!("../../../../../packaging/resource.d/postgresql-replica");
+
+/// By its witness.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Systole {
+    Unwitnessed,
+    /// A folder that both have mounted. No cut of the network touches it.
+    Mounted,
+    /// A folder on the third machine, behind SSH.
+    Nas,
+}
+
+/// What that node says of the copy; null while no daemon answers.
+pub fn copy(site: &Site, machine: usize) -> Value {
+    asked::status(&site.at(machine).node)["groups"][0]["copy"].take()
+}
+
+/// Runs as the user postgres on that machine.
+pub fn psql(site: &Site, machine: usize, sql: &str) -> String {
+    site.at(machine).sh(&format!("setpriv --reuid=postgres psql -XAtq -c '{sql}'")).trim().to_owned()
+}
+
+/// What the packages leave behind, and a line that lets the clients in.
+fn install(site: &Site, machine: usize) {
+    let (member, version) = (site.at(machine), version());
+    let defaults = "/etc/postgresql-common/createcluster.conf";
+    write(&member.node, defaults, &std::fs::read_to_string(defaults).unwrap(), 0o644);
+    write(&member.node, "resource.d/postgresql-replica", SCRIPT, 0o755);
+    member.sh(&format!(
+        "pg_createcluster {version} main -- --no-sync && sync /var/lib -f && \
+         echo 'host all postgres 192.168.1.100/32 trust' >>/etc/postgresql/{version}/main/pg_hba.conf && pg_ctlcluster {version} main start"
+    ));
+}
+
+/// The user ha lets root of both nodes in, as a person would be let in.
+fn open_nas(site: &Site) {
+    let nas = site.at(THIRD);
+    write(&nas.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
+    nas.sh("echo 'ha:*:4000:4000::/var/lib/ha:/bin/sh' >>/etc/passwd; ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
+    for member in site.pair.both() {
+        let key = member.sh("mkdir -m 700 ~/.ssh; ssh-keygen -qt ed25519 -N '' -f ~/.ssh/id_ed25519; cat ~/.ssh/*.pub");
+        nas.sh(&format!("mkdir -p ~ha/.ssh; echo '{key}' >>~ha/.ssh/authorized_keys; chown -R 4000 ~ha"));
+    }
+}
+
+impl Keeper for Systole {
+    fn set_up(&self, site: &mut Site) {
+        let witness = match self {
+            Systole::Unwitnessed => String::new(),
+            Systole::Mounted => {
+                let shared = site.shared.insert(Disk::new("/nas"));
+                site.pair.both().into_iter().for_each(|member| shared.mount(member));
+                "#@ witness dir:/nas/ha\n".to_owned()
+            }
+            Systole::Nas => {
+                open_nas(site);
+                self.boot(site, THIRD);
+                site.wait("sshd", || site.at(THIRD).sh("ss -Hltn").contains(":22 "));
+                format!("#@ witness ssh:ha@{}/shop\n", card(THIRD))
+            }
+        };
+        let (alpha, beta) = (card(ALPHA), card(BETA));
+        let ha_cf = format!(
+            "#@ profile default\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}"
+        );
+        for machine in [ALPHA, BETA] {
+            install(site, machine);
+            site.writes(machine, "ha.cf", &ha_cf);
+            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n"));
+        }
+        psql(site, ALPHA, TABLE);
+        site.types(ALPHA, "systole keygen --write");
+        let keys = std::fs::read_to_string(site.at(ALPHA).node.disk("/etc/ha.d/authkeys")).unwrap();
+        write(&site.at(BETA).node, "authkeys", &keys, 0o600);
+        site.lines.insert("scp -pr /etc/ha.d root@beta:/etc".to_owned());
+        for machine in [ALPHA, BETA] {
+            if !witness.is_empty() {
+                site.types(machine, "systole witness setup");
+            }
+            site.types(machine, "systole copy setup");
+        }
+        site.at(THIRD).sh("sync -f /var/lib");
+        site.pair.both_mut().into_iter().for_each(|member| member.start());
+    }
+
+    fn boot(&self, site: &mut Site, machine: usize) {
+        if machine == THIRD {
+            return site.spawn(THIRD, "sshd", "mkdir /run/sshd; exec /usr/sbin/sshd -De -f /etc/sshd_config");
+        }
+        site.shared.iter().for_each(|shared| shared.mount(site.at(machine)));
+        // As Debian's unit does.
+        site.spawn(machine, "unit", &format!("pg_ctlcluster {} main start; exec sleep infinity", version()));
+        site.at_mut(machine).start();
+    }
+
+    fn is_whole(&self, site: &Site) -> bool {
+        site.pair.both().into_iter().map(|member| asked::status(&member.node)).all(|status| {
+            let copy = &status["groups"][0]["copy"];
+            let witnessed = *self == Systole::Unwitnessed || status["voices"]["rule"] == "majority";
+            witnessed && copy["complete"] == true && copy["agreed"] == true && copy["right"].is_null()
+        })
+    }
+
+    fn moves(&self, _: usize) -> String {
+        "systole standby".to_owned()
+    }
+
+    fn ways(&self) -> Vec<Way> {
+        [ADDRESS, card(ALPHA), card(BETA)].map(|address| Way { address, timed: address == ADDRESS }).into()
+    }
+}

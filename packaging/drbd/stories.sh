@@ -1,0 +1,174 @@
+# Sourced by test.sh: one function a story. Each begins with a settled pair, mends what it broke, and is judged by its caller.
+
+stories=(planned_move standby_cut_off only_the_serial_line no_right writer_cut_off power_cut_of_the_writer outdated_refuses
+    loss_accepted old_line old_line_with_dopd)
+
+cut_off() { pull_serial; pull "$1" replication; pull "$1" lan; }
+bring_back() { plug "$1" lan; plug "$1" replication; plug_serial; }
+handler_ends() { await "the handler of $1 ends with $2" has_said "$1" "handler: $2"; }
+stands_at() { [ "$(count "$1")" = "$2" ] || fail "$1 has confirmed records without the right"; }
+
+start_daemons() { for node in alpha beta; do must $node 'touch /etc/ha.d/enabled; sync'; done; }
+stop_daemons() {
+    for node in "$standby" "$writer"; do
+        must "$node" 'rm /etc/ha.d/enabled; kill $(cat /run/daemon); while [ -e /run/daemon ]; do sleep 1; done'
+    done
+}
+
+# As the manual tells it.
+first_pair() {
+    witness_on
+    boot alpha beta
+    must beta 'mkfs.ext4 -q /dev/vdb'
+    refuses beta 'echo no | systole copy setup' 'holds ext4'
+    must beta 'blkid /dev/vdb | grep ext4 && blkdiscard -zf /dev/vdb && systole copy setup'
+    refuses beta '/usr/lib/systole/resource.d/drbd r0 start' 'is Inconsistent'
+    must alpha 'echo yes | systole copy setup && systole copy setup'
+    must alpha 'drbdadm primary r0 && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary r0'
+    must alpha 'systole check >/tmp/said 2>&1; cat /tmp/said; ! grep "DRBD.s" /tmp/said'
+    must alpha 'sed -i.good "s/fencing [a-z-]*;//" /etc/drbd.d/r0.res; systole check 2>&1 | grep "disk { fencing" && drbdadm adjust r0'
+    refuses alpha '/usr/lib/systole/resource.d/drbd r0 start' 'runs without'
+    must alpha 'mv /etc/drbd.d/r0.res.good /etc/drbd.d/r0.res && drbdadm adjust r0'
+    start_daemons
+}
+
+planned_move() {
+    for _ in there back; do
+        must "$writer" 'systole standby'
+        await_writes "$standby"
+        settle
+    done
+}
+
+standby_cut_off() {
+    cut_off "$standby"
+    handler_ends "$writer" 7
+    await_writes "$writer"
+    await "$standby misses the writer" drbd_is "$standby" ro:Secondary/Unknown
+    refuses "$standby" 'drbdadm primary r0' 'State change failed'
+    handler_ends "$standby" 1
+    bring_back "$standby"
+}
+
+only_the_serial_line() {
+    pull "$standby" lan
+    pull "$standby" replication
+    handler_ends "$writer" 4
+    await_writes "$writer"
+    refuses "$standby" 'systole takeover' 'not caught up\|carrier'
+    bring_back "$standby"
+}
+
+no_right() {
+    local before
+    witness_off
+    await "the two go on as a pair" on "$writer" 'systole status | grep -q "as a pair"'
+    cut_off "$standby"
+    await "$writer is frozen" drbd_is "$writer" ' C s'
+    before=$(count "$writer")
+    handler_ends "$writer" 1
+    drbd_is "$writer" ' C s' || fail "$writer has thawed without the right"
+    stands_at "$writer" "$before"
+    witness_on
+    await_writes "$writer"
+    bring_back "$standby"
+}
+
+# The old writer is frozen with its file system mounted, and has to get out of that without a reboot.
+writer_cut_off() {
+    local before
+    cut_off "$writer"
+    await_writes "$standby"
+    before=$(count "$writer")
+    await "$writer has stopped" status_has "$writer" '.groups[0].here == "idle"'
+    stands_at "$writer" "$before"
+    bring_back "$writer"
+}
+
+power_cut_of_the_writer() {
+    power_cut "$writer"
+    await_writes "$standby"
+    boot "$writer"
+}
+
+# Leaves only the outdated node running.
+writer_dies_alone() {
+    power_cut "$standby"
+    handler_ends "$writer" 7
+    await_writes "$writer"
+    power_cut "$writer"
+    boot "$standby"
+    await "$standby has given the writer up" on "$standby" 'systole status | grep -q accept-loss'
+}
+
+outdated_refuses() {
+    local before
+    before=$(count "$standby")
+    writer_dies_alone
+    refuses "$standby" 'systole takeover --now' accept-loss
+    refuses "$standby" 'drbdadm adjust r0; drbdadm primary r0' 'State change failed'
+    stands_at "$standby" "$before"
+    boot "$writer"
+}
+
+# The one story that loses records, so it also shows that the judge can see that.
+loss_accepted() {
+    local old=$writer
+    writer_dies_alone
+    must "$standby" 'systole takeover --now --accept-loss'
+    await_writes "$standby"
+    boot "$old"
+    await "$old asks what shall become of its writes" has_said "$old" discard-my-data
+    drbd_is "$old" 'ro:Secondary/Unknown ds:\(UpToDate\|Consistent\|Outdated\)' || fail "$old has dropped its writes unasked"
+    must "$old" 'drbdadm disconnect r0; drbdadm connect --discard-my-data r0'
+    settle
+    reckon
+    if [ "$missing" = 0 ] || [ "$twice" = 0 ]; then fail "the judge has not seen the loss"; fi
+    grep -avxFf "$work/missing" "$work/$old.confirmed" >"$work/kept"
+    cat "$work/kept" >"$work/$old.confirmed"
+}
+
+# Runs the rest with files of Heartbeat's time, changed further by LINE, and puts today's back.
+with_old_files() { # LINE COMMAND...
+    stop_daemons
+    for node in alpha beta; do
+        must $node "cd /etc && tar -cf /files.tar ha.d drbd.d && sed -i /witness/d ha.d/ha.cf &&
+            sed -i s/drbd::/drbddisk::/ ha.d/haresources && $1 && drbdadm adjust r0"
+    done
+    start_daemons
+    "${@:2}"
+    stop_daemons
+    for node in alpha beta; do must $node 'tar -C /etc -xf /files.tar && rm /etc/ha.d/enabled -f && drbdadm adjust r0'; done
+    start_daemons
+}
+
+move_and_cut() {
+    settle
+    must "$writer" 'systole standby'
+    await_writes "$standby"
+    settle
+    power_cut_of_the_writer
+    # Without dopd Systole knows no copy there, and DRBD's own unit brings it up.
+    must "$writer" 'grep -q dopd /etc/ha.d/ha.cf || drbdadm up r0'
+    settle
+}
+
+old_line() {
+    with_old_files "rm ha.d/resource.d/drbddisk && sed -i 's/fencing [a-z-]*;//; /handlers/d' drbd.d/r0.res" move_and_cut
+}
+
+outdated_by_dopd() {
+    move_and_cut
+    note "replication is cut"
+    pull "$standby" replication
+    handler_ends "$writer" 4
+    await_writes "$writer"
+    refuses "$standby" 'systole takeover' 'not caught up'
+    plug "$standby" replication
+    settle
+}
+
+old_line_with_dopd() {
+    with_old_files "echo 'respawn hacluster /usr/lib/heartbeat/dopd' >>ha.d/ha.cf && sed -i 's/resource-and-stonith/resource-only/
+        s|systole outdate-peer|/usr/lib/heartbeat/drbd-peer-outdater -t 5|' drbd.d/r0.res" outdated_by_dopd
+}
