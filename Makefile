@@ -43,7 +43,7 @@ export KEY =
 export PREFIX = /usr/local
 export DESTDIR =
 
-.PHONY: help demo test upgrade interop soak stalls chaos sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
+.PHONY: help demo test upgrade interop soak stalls chaos chaos-data test-drbd sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -81,6 +81,14 @@ stalls: setup-test ## daemons stopped at random 1,000 times, cores starved, beat
 chaos: setup-test ## random misfortunes of real machines for seven minutes: how long was there no page, and after what (CHAOS_MINUTES=60 CHAOS_SEED=7)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) cargo test --locked --package systole --test daemons $(AS_ROOT) -- \
 		chaos:: --include-ignored --nocapture --test-threads 1
+
+chaos-data: setup-test ## the same misfortunes for PostgreSQL under Systole and under Patroni: is a confirmed row lost? (CHAOS_MINUTES=60)
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) cargo test --locked --package systole --test daemons $(AS_ROOT) -- \
+		postgresql::measured --include-ignored --nocapture
+
+test-drbd: setup-drbd ## real DRBD in two QEMU guests: each story, then misfortunes (CHAOS_MINUTES=60)
+	cargo build --locked --package systole
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
 
 sim: ## whole clusters from seeds with faults, judged by invariants; ten minutes on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000
 	cargo run --locked --profile sim --package systole-sim -- kept

@@ -14,18 +14,19 @@ case "${1:-}" in
     # Services that sites bring, and what they are watched by.
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
     # Disks that fill up and forget, for PostgreSQL.
-    packages="$packages e2fsprogs mount python3"
+    packages="$packages e2fsprogs mount"
     # Witnesses: a folder behind SSH, and what packaging/moto.sh needs.
     packages="$packages openssh-client openssh-server python3-venv"
     ;;
 demo) packages="$packages nftables" ;;
 failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
+drbd) packages="binutils ca-certificates e2fsprogs iproute2 jq qemu-system-x86 socat" ;;
 fuzz) packages=g++ ;; # libFuzzer comes as C++
 deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
 release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
 test-release) packages="iproute2 mmdebstrap" ;;
 install) packages= ;; # what this script, without the rights for it, found missing
-*) echo "usage: $0 [demo | failover | fuzz | deb | release | test-release]" >&2; exit 2 ;;
+*) echo "usage: $0 [demo | drbd | failover | fuzz | deb | release | test-release]" >&2; exit 2 ;;
 esac
 
 here=$(dirname "$0")

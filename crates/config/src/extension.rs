@@ -111,8 +111,14 @@ pub(crate) fn ha_cf(page: Page<'_>, at: usize, rest: &[u8], found: &mut Vec<Diag
         return floor(page, time, values, found);
     }
     let value = one_of(page, (word, values), known.values, found)?;
+    choice(page, (known.name, value), &words, found)
+}
+
+/// A word that takes one of a few values.
+fn choice(page: Page<'_>, said: (&str, &str), words: &[Word], found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
+    let (word, values) = words.split_first()?;
     let less = |what: &str| page.at(Severity::Note, "less-protected", &word.span, what.to_owned());
-    match (known.name, value) {
+    match said {
         ("probe", "warn") => {
             found.push(less("the wire is asked, but what it says is only told: filtered heartbeats make two owners"));
             Some(HaCfWord::Probe(Probing::Warn))
@@ -130,7 +136,7 @@ pub(crate) fn ha_cf(page: Page<'_>, at: usize, rest: &[u8], found: &mut Vec<Diag
         ("outside", value) => Some(HaCfWord::Outside(value == "on")),
         (PROFILE, word) => {
             let profile = Profile::ALL.iter().find(|(name, _)| *name == word).map(|(_, profile)| *profile)?;
-            Some(HaCfWord::Profile(Spanned { value: profile, span: word_span(&words) }))
+            Some(HaCfWord::Profile(Spanned { value: profile, span: word_span(words) }))
         }
         (PING, _) => values.first().cloned().map(HaCfWord::PingGateway),
         (FASTDEAD, "off") => Some(HaCfWord::FastDead(FastDead::Off)),

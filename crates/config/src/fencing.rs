@@ -114,7 +114,7 @@ fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
         doubt("fence-password-in-ps", &message, "where the board speaks Redfish, use: #@ fence NODE fence_redfish ...");
     }
     if matches!(&device.way, Way::Http(http) if http.trust == Trust::Any) {
-        let message = "any certificate is believed: whoever answers in its place can say that the node is off";
+        let message = "any certificate is believed: a stranger who answers in its place can say that the node is off";
         doubt("fence-insecure", message, "write cacert=/FILE or pin=sha256//BASE64 in the place of `insecure=`");
     }
     if source.mode & 0o044 != 0 && holds_secret(device) {

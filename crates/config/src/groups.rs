@@ -128,8 +128,7 @@ impl Maker<'_> {
         let warm = warm::check(self.page, entry, &resources, self.found);
         self.follow(entry, &resources);
         let order = self.order(entry, nodes);
-        let words: Vec<&str> = entry.words.iter().map(|w| w.value.as_str()).collect();
-        let line = format!("{} {}", entry.home, words.join(" "));
+        let line = entry.words.iter().fold(entry.home.to_string(), |line, word| line + " " + &word.value);
         self.name(entry);
         // Somebody else may have an address of it; where it has none there is nothing to ask for.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);

@@ -184,15 +184,9 @@ fn writable(page: Page<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
     }
 }
 
-fn assemble(head: Head, groups: Groups, path: &Path) -> Option<Configuration> {
+fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration> {
     let Head { file, nodes, me, timing, deadping } = head;
-    let probing = |g: &mut GroupSettings| {
-        if g.probe == Probing::On {
-            g.probe = file.probe;
-        }
-    };
-    let mut groups = groups;
-    groups.core.iter_mut().for_each(probing);
+    groups.core.iter_mut().filter(|g| g.probe == Probing::On).for_each(|g| g.probe = file.probe);
     let retries = file.services.retries.unwrap_or_default();
     let said = |g: &GroupSettings| groups.retries.contains(&g.id);
     groups.core.iter_mut().filter(|g| !said(g)).for_each(|g| g.retries = retries);

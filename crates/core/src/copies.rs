@@ -1,19 +1,17 @@
-//! Groups whose data have a copy on both nodes: what this node knows of each, and whether it may become the writer (decision 43).
+//! Groups whose data have a copy on both nodes: what this node knows of each (decision 43).
 //! Not here: the words (right.rs). Without such a group nothing here ever changes.
 
 mod asking;
+mod entitled;
 #[cfg(test)]
 mod model;
 mod report;
 pub(crate) mod standing;
 mod steering;
 
-use crate::cluster::Cluster;
-use crate::group::safety::Doubt;
 use crate::input::AskId;
-use crate::names::GroupId;
 use crate::peer::Peer;
-use crate::right::{Asking, CopySettings, CopyWord, Fit, Line, Record, Records, Steer};
+use crate::right::{CopySettings, CopyWord, Fit, Line, Record, Records, Steer};
 use crate::time::Moment;
 use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
@@ -113,59 +111,5 @@ impl Replica {
     fn is_unruled(&self, peer: &Peer) -> bool {
         let speaks = peer.is_old() || peer.is_alive() && peer.life.beat.is_some();
         self.settings.risk && speaks && self.last_word(peer).is_none()
-    }
-}
-
-impl Cluster {
-    /// The copy of a group, and the node that has the other one.
-    fn replica(&self, index: usize) -> Option<(&Replica, &Peer)> {
-        self.groups[index].copy.as_ref().zip(self.partner())
-    }
-
-    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
-        self.groups.iter().filter_map(|group| group.copy.as_ref())
-    }
-
-    fn replica_mut(&mut self, id: GroupId) -> Option<&mut Replica> {
-        self.groups.iter_mut().find(|group| group.settings.id == id)?.copy.as_mut()
-    }
-
-    /// The last doubt before a start.
-    pub(crate) fn right_to_start(&self, index: usize) -> Result<(), Doubt> {
-        let Some((copy, peer)) = self.replica(index) else { return Ok(()) };
-        let has = copy.standing.has_right() && matches!(self.shelf, Shelf::Written);
-        if has || copy.is_unruled(peer) { Ok(()) } else { Err(Doubt::NoRight { why: self.awaits_right(index) }) }
-    }
-
-    /// The other node has the right, so what runs here of that group must stop.
-    pub(crate) fn is_overruled(&self, index: usize) -> bool {
-        self.replica(index).is_some_and(|(copy, peer)| copy.standing.is_outdated() && !copy.is_unruled(peer))
-    }
-
-    /// This node could not get the right by asking for it.
-    pub(crate) fn is_outdated(&self, index: usize) -> bool {
-        let Some((copy, peer)) = self.replica(index) else { return false };
-        let group = &self.groups[index];
-        // The data lie on the home at first.
-        let begins = group.settings.home() == Some(&self.settings.me) || copy.settings.risk || !group.is_free();
-        let caught_up = copy.word_of(peer).is_some_and(|word| word.complete && word.line == copy.line());
-        let lacks = if copy.line().number == 0 {
-            let known = copy.word_of(peer).is_some_and(|word| word.line.number > 0);
-            !begins || known && copy.standing.record.asks == Asking::Nobody
-        } else {
-            copy.standing.is_outdated() && !caught_up
-        };
-        let overridden = copy.leave == Some(Leave::Loss) && !peer.holds(group.settings.id);
-        lacks && !overridden && !copy.is_unruled(peer)
-    }
-
-    /// With `takeover --now`. It counts for as long as that command is under way.
-    pub(crate) fn give_leave(&mut self, leave: Option<Leave>) {
-        self.groups.iter_mut().filter_map(|group| group.copy.as_mut()).for_each(|copy| copy.leave = leave);
-    }
-
-    /// A writer takes the pulse of the other machine, because it stands frozen from the moment at which that dies.
-    pub(crate) fn writes_with(&self, peer: &Peer) -> bool {
-        peer.is_alive() && self.groups.iter().any(|group| group.copy.is_some() && group.has_addresses())
     }
 }

@@ -11,6 +11,7 @@ mod copies;
 mod decision;
 mod doubling;
 mod fastdead;
+mod fencing;
 mod group;
 mod guard;
 mod heartbeat;

@@ -19,6 +19,7 @@ mod unstopped;
 mod verdict;
 
 pub(crate) use candidate::Candidate;
+pub(crate) use fence::Attempt;
 pub(crate) use life::{Dialect, Life, Proof};
 pub(crate) use refused::{Refused, Row};
 pub(crate) use series::{ACK_EVERY, Place, Series};

@@ -61,7 +61,7 @@ pub enum Asking {
     AsTaker,
     /// The other node, in order to write on.
     AsWriter,
-    /// The arbiter too, whose answer may be on its way.
+    /// The witness too, whose answer may be on its way.
     Arbiter,
 }
 
@@ -130,7 +130,7 @@ pub enum Role {
 pub enum Fit {
     /// Both have every confirmed write, and nothing is confirmed without both.
     Complete,
-    /// They are connected, and apart by so many bytes.
+    /// They are connected, and apart by this number of bytes.
     Behind(u64),
     /// They are not connected.
     Unknown,

@@ -4,6 +4,7 @@
 //! Not here: simulating.
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -53,18 +54,13 @@ fn main() -> ExitCode {
         _ => systole_sim::run,
     };
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
-    let mut values = std::collections::BTreeMap::new();
-    for pair in options.chunks(2) {
-        match pair {
-            [name, value] if known.contains(name) && value.parse::<u64>().is_ok() => {
-                values.insert(*name, value.parse::<u64>().unwrap_or(0));
-            }
-            _ => {
-                eprintln!("systole-sim: {} is not understood\n{USAGE}", pair.join(" "));
-                return ExitCode::from(2);
-            }
+    let values = match numbers(&options, known) {
+        Ok(values) => values,
+        Err(words) => {
+            eprintln!("systole-sim: {words} is not understood\n{USAGE}");
+            return ExitCode::from(2);
         }
-    }
+    };
     let value = |name: &str| values.get(name).copied();
     match (command.as_str(), value("--seed")) {
         ("run", Some(seed)) => tell(&run(seed, true), verbose),
@@ -86,6 +82,15 @@ fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// The value of each option. The error is the pair of words that is none.
+fn numbers<'a>(options: &[&'a str], known: &[&str]) -> Result<BTreeMap<&'a str, u64>, String> {
+    let read = |pair: &[&'a str]| match pair {
+        [name, value] if known.contains(name) => Some((*name, value.parse().ok()?)),
+        _ => None,
+    };
+    options.chunks(2).map(|pair| read(pair).ok_or_else(|| pair.join(" "))).collect()
 }
 
 /// By the time on a processor, so that a busy machine may measure too.

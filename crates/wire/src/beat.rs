@@ -88,19 +88,21 @@ pub(crate) fn encode(beat: &Beat) -> String {
         out.push('/');
         push_hex(&mut out, hears.sequence.0);
     }
-    for claim in &beat.claims {
-        let state = letter(&STATES, claim.state);
-        let fitness = letter(&FITNESSES, claim.fitness);
-        out.push_str(" g=");
-        push_digits(&mut out, u64::from(claim.group.0), 8);
-        out.extend(["/", state, "/"]);
-        push_hex(&mut out, claim.epoch);
-        out.extend(["/", fitness]);
-        if let Some(to) = &claim.to {
-            out.extend(["/", to.as_str()]);
-        }
-    }
+    beat.claims.iter().for_each(|claim| push_claim(&mut out, claim));
     out
+}
+
+fn push_claim(out: &mut String, claim: &Claim) {
+    let state = letter(&STATES, claim.state);
+    let fitness = letter(&FITNESSES, claim.fitness);
+    out.push_str(" g=");
+    push_digits(out, u64::from(claim.group.0), 8);
+    out.extend(["/", state, "/"]);
+    push_hex(out, claim.epoch);
+    out.extend(["/", fitness]);
+    if let Some(to) = &claim.to {
+        out.extend(["/", to.as_str()]);
+    }
 }
 
 pub(crate) fn push_free_text(out: &mut String, text: &str) {

@@ -132,10 +132,9 @@ impl Cluster {
         };
         let turns = match arbiter {
             Arbiter::Witness(_) => self.misses(peer) || unanswered,
-            Arbiter::Fence => silent,
             Arbiter::Silence if silent && asks == Asking::AsWriter => return Some(standing.write_on()),
             Arbiter::Silence if silent => return Some(seized()),
-            Arbiter::Silence | Arbiter::Nobody => false,
+            Arbiter::Fence | Arbiter::Silence | Arbiter::Nobody => false,
         };
         let ask = standing.ask(if turns { Asking::Arbiter } else { asks }, copy.word_of(peer));
         let fenced = last.filter(|_| peer.fencing.is_off()).and_then(|last| standing.fenced(last));
@@ -173,9 +172,8 @@ impl Cluster {
     /// A copy waits for the other machine to be switched off.
     pub(crate) fn right_awaits_fence(&self, index: usize) -> bool {
         self.replica(index).is_some_and(|(copy, peer)| {
-            let asked = copy.standing.record.asks == Asking::Arbiter;
-            let counts = || copy.last_word(peer).is_some_and(|last| copy.standing.fenced(last).is_some());
-            asked && counts() && self.needs_right(index, copy, peer).is_some()
+            let counts = copy.last_word(peer).is_some_and(|last| copy.standing.fenced(last).is_some());
+            counts && self.needs_right(index, copy, peer).is_some()
         })
     }
 

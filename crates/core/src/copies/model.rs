@@ -76,7 +76,7 @@ fn agree((me, he, kept): State, seat: Seat, arbiter: Arbiter, mistake: Option<Mi
         me.heard.and_then(|word| standing.heard(word, me.writes())),
         me.heard.and_then(|word| hasty.say_both(word, arbiter)),
         standing.ask(asks, me.heard),
-        standing.ask(Asking::Arbiter, me.heard).filter(|_| arbiter != Arbiter::Nobody),
+        standing.ask(Asking::Arbiter, me.heard).filter(|_| arbiter == WITNESS),
         standing.answered(MARK, kept),
     ];
     next.extend(
@@ -155,9 +155,8 @@ fn explore(arbiter: Arbiter, mistake: Option<Mistake>) -> Option<usize> {
 
 #[test]
 fn no_confirmed_write_is_lost() {
-    for (arbiter, least) in [(WITNESS, 10_000), (Arbiter::Fence, 5000), (Arbiter::Nobody, 100)] {
+    for (arbiter, least) in [(WITNESS, 20_000), (Arbiter::Fence, 1500), (Arbiter::Nobody, 1500)] {
         let states = explore(arbiter, None);
-        println!("{arbiter:?}: {states:?}");
         assert!(states > Some(least), "{arbiter:?}: {states:?}");
     }
 }

@@ -6,7 +6,7 @@ use crate::right::{Arbiter, Asking, CopyWord, Line, Record, Right};
 use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 
-/// A right that is seized skips at least so many numbers, to be ahead of whatever the other node has counted meanwhile.
+/// A right that is seized skips this count of numbers or more, to be ahead of whatever the other node has counted meanwhile.
 const JUMP: u64 = 1000;
 
 /// Where one node stands.
@@ -91,8 +91,8 @@ impl Standing {
 
     /// The other machine is off. `last` is what it said last to this life: it may have shot this node before, and won.
     pub(crate) fn fenced(&self, last: CopyWord) -> Option<Record> {
-        let before = last.line.number <= self.record.line.number && last.asks != Asking::Arbiter;
-        let asked = self.record.asks == Asking::Arbiter && self.arbiter() == Some(Arbiter::Fence);
+        let before = last.line.number <= self.record.line.number && last.asks == Asking::Nobody;
+        let asked = self.record.asks != Asking::Nobody && self.arbiter() == Some(Arbiter::Fence);
         (asked && before).then(|| self.write_on())
     }
 

@@ -2,7 +2,7 @@
 //! Not here: the right (asking.rs), running the verbs (hands).
 
 use super::{Replica, Shelf};
-use crate::beat::Fitness;
+use crate::beat::{Claim, ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::input::{Answer, AskId};
 use crate::names::GroupId;
@@ -101,7 +101,11 @@ impl Cluster {
         if group.is_free() {
             // A node that knows both copies to be complete may say so at any moment, and then nothing must be half made here.
             let behind = copy.last_word(peer).is_some_and(|word| word.line == copy.line() && !word.complete);
-            let follows = standing.is_outdated() && behind && !self.is_maintained(group.settings.id);
+            // A copy that is still being started is no writer that one could follow.
+            let starts = |claim: &Claim| matches!(claim.state, ClaimState::Want | ClaimState::Starting);
+            let early =
+                peer.claim(group.settings.id).is_some_and(starts) && !matches!(copy.role(), Role::Rejoin { .. });
+            let follows = standing.is_outdated() && behind && !early && !self.is_maintained(group.settings.id);
             return if follows { Role::Rejoin { aside: standing.record.aside } } else { Role::Watch };
         }
         let entitled = standing.has_right() || copy.is_unruled(peer);

@@ -27,7 +27,7 @@ impl Cluster {
         let takes = |g: &Group| g.is_free() && !g.settings.once && peer.claim(g.settings.id).is_some_and(serves);
         let unprobed = |g: &Group| g.settings.probe != Probing::On && peer.holds(g.settings.id);
         let taker = || self.groups.iter().any(takes) && !self.groups.iter().any(unprobed);
-        able && sooner && (taker() || self.may_stand_back() || self.writes_with(peer))
+        able && sooner && (taker() || self.may_stand_back() || self.writes_with(peer) || self.is_exposed_to(peer))
     }
 
     /// How long a group may stay here without carrier, if a peer takes our pulse: it must be gone before that verdict.

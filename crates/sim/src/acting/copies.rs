@@ -141,7 +141,9 @@ impl World {
         match steer.role {
             Role::Alone | Role::Both if writes && !done => half.alone = steer.role == Role::Alone,
             Role::Rejoin { aside } if !writes && !half.follows && source => {
-                (half.follows, half.orphans) = (true, false);
+                half.follows = true;
+                // From here on there is one history.
+                data.halves.iter_mut().for_each(|half| half.orphans = false);
                 if drops && !aside {
                     let what = format!(
                         "{} drops confirmed writes of group {group}, and sets nothing aside",

@@ -138,21 +138,7 @@ impl<'a> Teller<'a> {
     fn event(&self, event: &Event) -> Option<String> {
         Some(match event {
             Event::Group { key, change, why, .. } => {
-                let verb = match change {
-                    GroupChange::Acquiring => "starts",
-                    GroupChange::Kept => "keeps",
-                    GroupChange::Releasing => "stops",
-                    GroupChange::Restarting => "starts again",
-                    GroupChange::Ready => "is ready for",
-                    GroupChange::Unfit => "cannot take",
-                    GroupChange::LeftFailed => "leaves what failed of",
-                    GroupChange::Retried => "may run again",
-                    GroupChange::Failed => "could not start",
-                    GroupChange::Blocked => "could not stop",
-                    GroupChange::Refused => "may not start",
-                    // That is seen in the truth.
-                    GroupChange::Acquired | GroupChange::Released => return None,
-                };
+                let verb = verb(*change)?;
                 format!("{verb} {}: {why}", self.short(key))
             }
             Event::BothHold { key, node, we_keep, .. } => {
@@ -165,9 +151,9 @@ impl<'a> Teller<'a> {
             }
             Event::PeerDead { node, silent_ms } => format!("{node} is dead, silent for {}", span(silent_ms * MS)),
             Event::Copy { key, node, change, .. } => match change {
-                CopyChange::Began | CopyChange::Alone => format!("confirms writes of {key} alone"),
-                CopyChange::Complete => format!("the copy of {key} on {node} is complete"),
-                CopyChange::Overridden => format!("{node} has seized the right to {key}"),
+                CopyChange::Began | CopyChange::Alone => format!("confirms writes of {} alone", self.short(key)),
+                CopyChange::Complete => format!("the copy of {} on {node} is complete", self.short(key)),
+                CopyChange::Overridden => format!("{node} has seized the right to {}", self.short(key)),
             },
             Event::Fence { node, step: FenceStep::Shooting } => format!("switches {node} off"),
             Event::Fence { node, step: FenceStep::Off } => format!("{node} is off"),
@@ -274,4 +260,22 @@ impl Truth {
         self.was_served |= !now.servers.is_empty();
         Some(how)
     }
+}
+
+fn verb(change: GroupChange) -> Option<&'static str> {
+    Some(match change {
+        GroupChange::Acquiring => "starts",
+        GroupChange::Kept => "keeps",
+        GroupChange::Releasing => "stops",
+        GroupChange::Restarting => "starts again",
+        GroupChange::Ready => "is ready for",
+        GroupChange::Unfit => "cannot take",
+        GroupChange::LeftFailed => "leaves what failed of",
+        GroupChange::Retried => "may run again",
+        GroupChange::Failed => "could not start",
+        GroupChange::Blocked => "could not stop",
+        GroupChange::Refused => "may not start",
+        // That is seen in the truth.
+        GroupChange::Acquired | GroupChange::Released => return None,
+    })
 }

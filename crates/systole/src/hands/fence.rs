@@ -32,7 +32,7 @@ pub struct Fences {
     reports: UnboundedSender<Report>,
 }
 
-/// What is known of the devices, for whoever asks for a status.
+/// What is known of the devices, for the status.
 #[derive(Debug, Clone, Default)]
 pub struct Tested(Vec<Locked<Book>>);
 

@@ -104,7 +104,7 @@ impl Rack {
 }
 
 fn fence(member: &Member) -> serde_json::Value {
-    crate::asked::told(&member.node).unwrap_or_default()["fences"][0].take()
+    crate::asked::told(&member.node).unwrap_or_default()["fences"][0].clone()
 }
 
 #[test]

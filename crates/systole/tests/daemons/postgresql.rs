@@ -139,6 +139,6 @@ fn without_a_witness_the_death_of_the_writer_waits_for_a_person() {
     });
     assert_eq!(psql(&site, BETA, "select pg_is_in_recovery()"), "t");
     assert!(!site.rows().go_on(cut), "{}", site.logs());
-    site.at(BETA).sh("systole takeover --now");
+    site.at(BETA).sh("systole takeover --now --accept-loss");
     serves_all(&site, BETA);
 }

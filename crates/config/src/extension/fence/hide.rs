@@ -1,4 +1,4 @@
-//! Keeps the secrets of fence lines out of every diagnostic, whoever made it, also where the line is misspelt.
+//! Keeps the secrets of fence lines out of every diagnostic of any reader, also where the line is misspelt.
 //! Not here: other secrets.
 
 use crate::diagnostic::{Diagnostic, FileKind};

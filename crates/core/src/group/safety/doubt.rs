@@ -104,19 +104,15 @@ impl fmt::Display for Doubt {
                 f,
                 "{silent} has no power by what its cables say, and this has a disk or a data base: it waits for deadtime too"
             ),
-            Doubt::Isolated { silent } => {
-                write!(
-                    f,
-                    "{silent} is silent, but no link of this node has had carrier for all of deadtime: this node may be \
-                     the isolated one"
-                )
-            }
-            Doubt::JustMaintained { silent } => {
-                write!(
-                    f,
-                    "{silent} is silent; during maintenance its address may have stayed there, so its dead time begins now"
-                )
-            }
+            Doubt::Isolated { silent } => write!(
+                f,
+                "{silent} is silent, but no link of this node has had carrier for all of deadtime: this node may be \
+                 the isolated one"
+            ),
+            Doubt::JustMaintained { silent } => write!(
+                f,
+                "{silent} is silent; during maintenance its address may have stayed there, so its dead time begins now"
+            ),
             Doubt::MayHaveStayed { silent } => write!(
                 f,
                 "{silent} is silent since the maintenance, by which its address may stay there up to the end that was planned, \

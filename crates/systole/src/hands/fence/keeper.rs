@@ -134,7 +134,8 @@ impl Keeper {
                 break;
             }
             let (switch, book) = &self.devices[at];
-            let (lies, spare) = (book.lock().lies, book.lock().spare);
+            let lies = book.lock().lies;
+            let spare = book.lock().spare;
             let off = if spare {
                 continue;
             } else if lies && switch.look().await != Ok(Power::On) {

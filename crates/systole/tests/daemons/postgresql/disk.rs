@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::Instant;
 
 /// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
-const SHUT_DOWN: &str = "import fcntl, struct; fcntl.ioctl(0, 0x8004587d, struct.pack('I', 2))";
+const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
 
 /// A loop device. The kernel takes it away with its last user, however the test ends.
 pub struct Disk {
@@ -53,7 +53,7 @@ impl Disk {
         // Held open, or the end of the machine would unmount it in good order.
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
         let cut = member.power_cut();
-        run(Command::new("python3").args(["-Sc", SHUT_DOWN]).stdin(mounted));
+        run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
         cut
     }
 

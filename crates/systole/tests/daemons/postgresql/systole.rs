@@ -22,7 +22,7 @@ pub enum Systole {
 
 /// What that node says of the copy; null while no daemon answers.
 pub fn copy(site: &Site, machine: usize) -> Value {
-    asked::status(&site.at(machine).node)["groups"][0]["copy"].take()
+    asked::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
 
 /// Runs as the user postgres on that machine.
@@ -106,8 +106,9 @@ impl Keeper for Systole {
     fn is_whole(&self, site: &Site) -> bool {
         site.pair.both().into_iter().map(|member| asked::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
-            let witnessed = *self == Systole::Unwitnessed || status["voices"]["rule"] == "majority";
-            witnessed && copy["complete"] == true && copy["agreed"] == true && copy["right"].is_null()
+            // Without a witness the writer keeps the right.
+            let shared = status["voices"]["rule"] == "majority" && copy["right"].is_null();
+            (shared || *self == Systole::Unwitnessed) && copy["complete"] == true && copy["agreed"] == true
         })
     }
 
