@@ -14,7 +14,7 @@
 //! What stands between « and » is one expression, or one statement with its semicolon; `new` is what replaces it. The
 //! text of `at` must be found exactly once in the file; `\n` in it is the end of a line.
 //!
-//! `judge: tests WORD`, `judge: scenario WORD` or `judge: seed NUMBER` names what is known to find it, and is tried first. A mutant
+//! `judge: tests WORD`, `scenario WORD`, `seed NUMBER` or `data SEEDS` names what is known to find it, and is tried first. A mutant
 //! that no rule of the simulator can see needs one of the first two.
 
 #[cfg(test)]
@@ -47,6 +47,8 @@ pub enum Judge {
     Scenarios(String),
     /// The simulator's rules, on these seeds.
     Seeds(Range<u64>),
+    /// The same, on this many seeds of pairs with copies and fences.
+    Data(u64),
 }
 
 impl Judge {
@@ -54,6 +56,7 @@ impl Judge {
         match text.split_once(' ')? {
             ("tests", word) => Some(Judge::Tests(word.to_owned())),
             ("scenario", word) => Some(Judge::Scenarios(word.to_owned())),
+            ("data", count) => count.parse().ok().map(Judge::Data),
             ("seed", number) => number.parse().ok().map(|seed: u64| Judge::Seeds(seed..seed.saturating_add(1))),
             _ => None,
         }

@@ -51,7 +51,10 @@ pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
         collect(copy, name, &mut there)?;
     }
     for stale in there.difference(&wanted) {
-        fs::remove_file(copy.join(stale)).with_context(|| format!("cannot remove {stale}"))?;
+        let stale = copy.join(stale);
+        fs::remove_file(&stale).with_context(|| format!("cannot remove {}", stale.display()))?;
+        // An empty directory would be taken for a scenario. One that is not empty stays.
+        let _ = stale.parent().map(fs::remove_dir);
     }
     Ok(())
 }

@@ -149,9 +149,9 @@ impl Cluster {
         }
     }
 
-    /// The node with the right will not say `both` in a moment.
+    /// The node with the right will not say `both` in a moment. It may not even know that it has the right.
     fn has_no_hope(&self, copy: &Replica, peer: &Peer) -> bool {
-        copy.word_of(peer).is_none_or(|word| !word.complete)
+        copy.word_of(peer).is_none_or(|word| !word.complete || word.line.number + 1 < copy.line().number)
     }
 
     /// Without an arbiter a writer keeps the right, so that the death of the other node costs nothing.

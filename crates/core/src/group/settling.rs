@@ -290,8 +290,11 @@ impl Cluster {
         let alone =
             self.life.state == NodeState::Active && !self.clock.stalls.draining && self.is_nobody_else_able(index);
         let listed = self.groups[index].settings.rank(&self.settings.me).is_some();
+        let there = || unable::why_not_there(self, index);
+        // The reason of a copy ends with a command.
+        let outdated = fitness == Fitness::Unable && self.is_outdated(index);
         (alone && listed && !self.life.is_leaving())
-            .then(|| format!("{own}, and {}", unable::why_not_there(self, index)))
+            .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
     }
 
     fn tell_refusal(&mut self, index: usize, why: String) {

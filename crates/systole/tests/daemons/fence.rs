@@ -150,9 +150,9 @@ fn with_a_dark_device_the_group_waits_for_a_person() {
     let mut rack = Rack::up();
     rack.dark = true;
     rack.pair.alpha.power_cut();
-    rack.wait("the reason", |rack| rack.pair.beta.shown()["troubles"].to_string().contains("503"));
-    let status = rack.pair.beta.systole(&["status"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(status.contains("takeover --now"), "{status}");
+    rack.wait("the reason", |rack| rack.pair.beta.systole(&["why"]).out.contains("503"));
+    let why = rack.pair.beta.systole(&["why"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(why.contains("takeover --now"), "{why}");
     assert_eq!(rack.pair.holders.now().unwrap(), [""; 0], "{}", rack.pair.logs());
     let taken = rack.pair.beta.systole(&["takeover", "--now"]);
     assert_eq!(taken.code(), Some(0), "{}{}", taken.err, rack.pair.logs());
@@ -184,10 +184,11 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
     rack.wait("level 4", |rack| rack.pair.alpha.shown()["level"] == 4);
     let (code, said) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && said.contains("has fallen silent"), "{said}");
-    assert_eq!(rack.switched[..2], ["beta/off", "beta/on"]);
+    // The daemon of alpha may have switched it off too, because it fell silent.
+    assert!(rack.switched[0] == "beta/off" && rack.switched.contains(&"beta/on".to_owned()), "{:?}", rack.switched);
 
     let told =
-        rack.pair.alpha.sh("grep -rl hunter /var/lib/systole /run/systole; stat -c %a /var/lib/systole/accepted/ha.cf");
+        rack.pair.alpha.sh("grep -rl hunter /var/lib/heartbeat /run/systole; stat -c %a /var/lib/heartbeat/accepted/ha.cf");
     assert_eq!(told, "600\n");
     assert!(!(rack.pair.logs() + &page).contains("hunter"));
 }

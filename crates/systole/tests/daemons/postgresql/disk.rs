@@ -52,7 +52,8 @@ impl Disk {
     pub fn power_cut(&self, member: &mut Member) -> Instant {
         // Held open, or the end of the machine would unmount it in good order.
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
-        let cut = member.power_cut();
+        member.power_cut();
+        let cut = Instant::now();
         run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
         cut
     }
