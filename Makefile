@@ -87,7 +87,7 @@ chaos-data: setup-test ## the same misfortunes for PostgreSQL under Systole and 
 		postgresql::measured --include-ignored --nocapture
 
 test-drbd: setup-drbd ## real DRBD in two QEMU guests: each story, then misfortunes (CHAOS_MINUTES=60)
-	cargo build --locked --package systole
+	cargo build --locked --profile deb --package systole
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
 
 sim: ## whole clusters from seeds with faults, judged by invariants; ten minutes on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000

@@ -1,12 +1,13 @@
 #!/bin/bash
 # Real DRBD below real daemons, in two QEMU guests with Debian's kernel: the stories that are named, or all, then misfortunes for
-# CHAOS_MINUTES by CHAOS_SEED. SYSTOLE_PROGRAM is the program. Needs root. The logs stay in target/drbd/run.
+# CHAOS_MINUTES by CHAOS_SEED. SYSTOLE_PROGRAM is the program: an optimised one, or the emulator is too slow.
+# Needs root. The logs stay in target/drbd/run.
 # Not here: the guests (root.sh, guests.sh), what is awaited and judged (watching.sh), what happens (stories.sh, chaos.sh).
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 built=$(realpath -m "${CARGO_TARGET_DIR:-$here/../../target}/drbd")
 work=$built/run
-program=$(realpath -m "${SYSTOLE_PROGRAM:-$built/../debug/systole}")
+program=$(realpath -m "${SYSTOLE_PROGRAM:-$built/../deb/systole}")
 PATH=$PATH:/usr/sbin:/sbin
 
 # As process 1 of namespaces of its own, it takes guests, cables and witness with it however it ends.
