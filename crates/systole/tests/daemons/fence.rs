@@ -187,8 +187,10 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
     // The daemon of alpha may have switched it off too, because it fell silent.
     assert!(rack.switched[0] == "beta/off" && rack.switched.contains(&"beta/on".to_owned()), "{:?}", rack.switched);
 
-    let told =
-        rack.pair.alpha.sh("grep -rl hunter /var/lib/heartbeat /run/systole; stat -c %a /var/lib/heartbeat/accepted/ha.cf");
+    let told = rack
+        .pair
+        .alpha
+        .sh("grep -rl hunter /var/lib/heartbeat /run/systole; stat -c %a /var/lib/heartbeat/accepted/ha.cf");
     assert_eq!(told, "600\n");
     assert!(!(rack.pair.logs() + &page).contains("hunter"));
 }
