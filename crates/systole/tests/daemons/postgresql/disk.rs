@@ -54,6 +54,8 @@ impl Disk {
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
         member.power_cut();
         let cut = Instant::now();
+        // What has started the daemon stands still with it, and would keep the dead file system mounted.
+        member.daemon = None;
         run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
         cut
     }
