@@ -15,6 +15,8 @@ case "${1:-}" in
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
     # Disks that fill up and forget, for PostgreSQL.
     packages="$packages e2fsprogs mount"
+    # Fences, and a simulated board behind them.
+    packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
     # Witnesses: a folder behind SSH, and what packaging/moto.sh needs.
     packages="$packages openssh-client openssh-server python3-venv"
     ;;

@@ -17,17 +17,18 @@ stop_daemons() {
 
 # As the manual tells it.
 first_pair() {
+    local script='/usr/lib/systole/resource.d/drbd r0'
     witness_on
     boot alpha beta
     must beta 'mkfs.ext4 -q /dev/vdb'
     refuses beta 'echo no | systole copy setup' 'holds ext4'
     must beta 'blkid /dev/vdb | grep ext4 && blkdiscard -zf /dev/vdb && systole copy setup'
-    refuses beta '/usr/lib/systole/resource.d/drbd r0 start' 'is Inconsistent'
+    refuses beta "$script start" 'is Inconsistent'
     must alpha 'echo yes | systole copy setup && systole copy setup'
     must alpha 'drbdadm primary r0 && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary r0'
-    must alpha 'systole check >/tmp/said 2>&1; cat /tmp/said; ! grep "DRBD.s" /tmp/said'
-    must alpha 'sed -i.good "s/fencing [a-z-]*;//" /etc/drbd.d/r0.res; systole check 2>&1 | grep "disk { fencing" && drbdadm adjust r0'
-    refuses alpha '/usr/lib/systole/resource.d/drbd r0 start' 'runs without'
+    must alpha "! $script check | grep ."
+    must alpha "sed -i.good 's/fencing [a-z-]*;//' /etc/drbd.d/r0.res; $script check | grep 'disk { fencing' && drbdadm adjust r0"
+    refuses alpha "$script start" 'runs without'
     must alpha 'mv /etc/drbd.d/r0.res.good /etc/drbd.d/r0.res && drbdadm adjust r0'
     start_daemons
 }

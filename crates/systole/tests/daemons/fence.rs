@@ -7,9 +7,11 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::fd::AsFd;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 const PORT: u16 = 8080;
+/// The protection level is derived with a low priority, which takes minutes on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(400);
 
 /// A pair on a power strip. The strip answers only while the test waits, because it switches the machines of the test.
 struct Rack {
@@ -56,7 +58,7 @@ impl Rack {
     fn wait(&mut self, what: &str, mut condition: impl FnMut(&Rack) -> bool) {
         let begun = Instant::now();
         while !condition(self) {
-            assert!(begun.elapsed().as_secs() < 60, "waited for {what}; {:?}\n{}", self.switched, self.pair.logs());
+            assert!(begun.elapsed() < PATIENCE, "waited for {what}; {:?}\n{}", self.switched, self.pair.logs());
             self.pair.idle(DEADTIME / 100).unwrap();
             while let Ok((stream, _)) = self.strip.accept() {
                 stream.set_read_timeout(Some(DEADTIME)).unwrap();

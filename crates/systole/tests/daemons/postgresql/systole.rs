@@ -87,6 +87,10 @@ impl Keeper for Systole {
             if !witness.is_empty() {
                 site.types(machine, "systole witness setup");
             }
+            if *self == Systole::Unwitnessed {
+                let checked = site.at(machine).systole(&["check"]).out;
+                assert!(checked.contains("is not set up as a copy"), "{checked}");
+            }
             site.types(machine, "systole copy setup");
         }
         site.at(THIRD).sh("sync -f /var/lib");
