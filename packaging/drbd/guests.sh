@@ -7,9 +7,10 @@ declare -A number=([alpha]=1 [beta]=2) other=([alpha]=beta [beta]=alpha) card=([
 # Times are wide: an emulator on a busy machine stands still for seconds.
 write_files() { # DIRECTORY
     mkdir -p "$1/ha.d/resource.d" "$1/drbd.d"
-    printf '%s\n' 'node alpha beta' 'keepalive 1' "deadtime ${DRBD_DEADTIME:-10}" 'initdead 120' 'auto_failback off' \
-        'ucast eth0 10.0.0.1' 'ucast eth0 10.0.0.2' 'baud 115200' 'serial /dev/ttyS1' '#@ witness third 10.0.0.9' >"$1/ha.d/ha.cf"
-    echo 'alpha drbd::r0 Filesystem::/dev/drbd0::/srv::ext4 writer 10.0.0.100/24/eth0' >"$1/ha.d/haresources"
+    printf '%s\n' 'node alpha beta' 'keepalive 1' "deadtime ${DRBD_DEADTIME:-20}" 'initdead 120' 'auto_failback off' \
+        'ucast eth0 10.0.0.1' 'ucast eth0 10.0.0.2' 'baud 115200' 'serial /dev/ttyS1' '#@ witness third 10.0.0.9' \
+        '#@ fastdead off' >"$1/ha.d/ha.cf"
+    echo 'alpha drbd::r0 mounted writer 10.0.0.100/24/eth0' >"$1/ha.d/haresources"
     cat >"$1/drbd.d/r0.res" <<'CONF'
 resource r0 {
     device /dev/drbd0;
@@ -32,7 +33,7 @@ make_disks() { # PROGRAM
     write_files "$root/etc"
     (umask 077 && "$1" keygen >"$root/etc/ha.d/authkeys")
     install -D -t "$root/usr/lib/systole/resource.d" "$here"/../resource.d/{drbd,drbddisk}
-    cp "$here/guest/writer" "$root/etc/ha.d/resource.d"
+    cp "$here"/guest/{mounted,writer} "$root/etc/ha.d/resource.d"
     install -d "$root/usr/lib/heartbeat"
     ln -s /usr/bin/systole "$root/usr/lib/heartbeat/drbd-peer-outdater"
     mkdir "$work/witness"

@@ -15,9 +15,8 @@ fetch_lists "$root" "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" amd64
 kernel=$(apt-cache -c "$root/apt/conf" depends linux-image-amd64 | sed -n 's/.*Depends: \(linux-image-.*\)/\1/p')
 packages=$(apt-get -c "$root/apt/conf" --simulate --no-install-recommends install \
     bash busybox-static coreutils dash drbd-utils e2fsprogs grep kmod mawk mount psmisc sed util-linux | awk '$1 == "Inst" { print $2 }')
-# The last two bring Filesystem, which needs nothing of what they depend on.
 # shellcheck disable=SC2086 # words on purpose
-unpack "$root" $packages "$kernel" heartbeat resource-agents
+unpack "$root" $packages "$kernel"
 
 cd "$root"
 for directory in bin sbin lib lib64; do
@@ -55,6 +54,5 @@ cp "$here/guest/initrd" ../first/init
 usr/bin/busybox depmod -b ../first "$version"
 (cd ../first && find . | bin/busybox cpio -o -H newc >../initrd 2>/dev/null)
 rm -r ../first usr/share/doc usr/share/locale usr/share/man
-# Of Heartbeat only the scripts of resource.d stay.
-rm -rf usr/lib/heartbeat usr/bin/cl_status etc/init.d
+rm -rf etc/init.d
 echo "$made_by" >../made-by

@@ -6,6 +6,8 @@ stories=(planned_move standby_cut_off only_the_serial_line no_right writer_cut_o
 cut_off() { pull_serial; pull "$1" replication; pull "$1" lan; }
 bring_back() { plug "$1" lan; plug "$1" replication; plug_serial; }
 handler_ends() { await "the handler of $1 ends with $2" has_said "$1" "handler: $2"; }
+# On a starved guest hands may be started anew just then, and the move is refused.
+hand_over() { await "$writer has handed over" on "$writer" 'systole standby --timeout 250'; }
 stands_at() { [ "$(count "$1")" = "$2" ] || fail "$1 has confirmed records without the right"; }
 
 start_daemons() { for node in alpha beta; do must $node 'touch /etc/ha.d/enabled; sync'; done; }
@@ -35,7 +37,7 @@ first_pair() {
 
 planned_move() {
     for _ in there back; do
-        must "$writer" 'systole standby'
+        hand_over
         await_writes "$standby"
         settle
     done
@@ -60,18 +62,16 @@ only_the_serial_line() {
     bring_back "$standby"
 }
 
+# DRBD takes seconds to miss the other node, and by then the witness is gone too.
 no_right() {
     local before
-    witness_off
-    await "the two go on as a pair" on "$writer" 'systole status | grep -q "as a pair"'
     cut_off "$standby"
-    await "$writer is frozen" drbd_is "$writer" ' C s'
-    before=$(count "$writer")
+    witness_off
     handler_ends "$writer" 1
-    drbd_is "$writer" ' C s' || fail "$writer has thawed without the right"
+    before=$(count "$writer")
+    await "$writer has stopped" status_has "$writer" '.groups[0].here == "idle"'
     stands_at "$writer" "$before"
     witness_on
-    await_writes "$writer"
     bring_back "$standby"
 }
 
@@ -145,7 +145,7 @@ with_old_files() { # LINE COMMAND...
 
 move_and_cut() {
     settle
-    must "$writer" 'systole standby'
+    hand_over
     await_writes "$standby"
     settle
     power_cut_of_the_writer

@@ -47,7 +47,7 @@ pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
         Fitness::NoCarrier => "no carrier on the interface of its address",
         Fitness::Failed => return format!("it failed there, and is tried again later; after mending it: {Cleanup}"),
         Fitness::Unable if group.settings.follows => "it does not lead, and the group goes with its leader",
-        Fitness::Unable if group.copy.is_some() => "its copy has not caught up",
+        Fitness::Unable if group.copy.is_some() => "its copy has not caught up, or it cannot start anything now",
         Fitness::Unable => "it cannot start anything now",
     };
     why.to_owned()

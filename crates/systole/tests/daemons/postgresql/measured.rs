@@ -83,9 +83,9 @@ impl Column {
         self.site.rows().go_on(from) && self.site.keeper.is_whole(&self.site)
     }
 
-    /// The person of this test switches everything off and on.
+    /// The person of this test tries the manual first, and then switches everything off and on.
     fn heal(&mut self) {
-        for _ in 0..3 {
+        for attempt in 0..3 {
             let from = Instant::now();
             // What they say may be from before the misfortune: it has to hold for a while.
             let holds = || self.is_whole(from) && !within(8 * LOOK, || !self.is_whole(from));
@@ -94,6 +94,9 @@ impl Column {
             }
             println!("{} needs a person\n{}", self.name, self.site.logs());
             self.persons += 1;
+            if attempt == 0 && self.site.keeper.repair(&self.site) {
+                continue;
+            }
             for machine in [THIRD, ALPHA, BETA] {
                 self.site.power_cut(machine);
                 self.site.power_on(machine);

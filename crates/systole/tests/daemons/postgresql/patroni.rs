@@ -112,6 +112,11 @@ impl Keeper for Patroni {
         )
     }
 
+    fn repair(&self, site: &Site) -> bool {
+        let reinit = format!("patronictl -c /etc/patroni.yml reinit shop {} --force", NAMES[1 - site.writer()]);
+        site.at(site.writer()).node.sh(&reinit).is_ok()
+    }
+
     /// Clients that know both machines: no proxy and no address stands between, which would cost it time and lines.
     fn ways(&self) -> Vec<Way> {
         [ALPHA, BETA].map(|machine| Way { address: card(machine), timed: true }).into()

@@ -26,6 +26,10 @@ pub trait Keeper: Sync {
     fn is_whole(&self, site: &Site) -> bool;
     /// The command that hands the writing over to the other machine.
     fn moves(&self, from: usize) -> String;
+    /// What its manual has a person do about a standby that does not come back, before all machines are restarted.
+    fn repair(&self, _: &Site) -> bool {
+        false
+    }
     fn ways(&self) -> Vec<Way>;
 }
 
