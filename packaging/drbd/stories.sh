@@ -69,7 +69,7 @@ no_right() {
     witness_off
     handler_ends "$writer" 1
     before=$(count "$writer")
-    await "$writer has stopped" status_has "$writer" '.groups[0].here == "idle"'
+    await "$writer has stopped" status_has "$writer" '.groups[0].here == "want"'
     stands_at "$writer" "$before"
     witness_on
     bring_back "$standby"
