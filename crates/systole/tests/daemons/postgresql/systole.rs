@@ -88,7 +88,7 @@ impl Keeper for Systole {
                 site.types(machine, "systole witness setup");
             }
             if *self == Systole::Unwitnessed {
-                let checked = site.at(machine).systole(&["check"]).out;
+                let checked = site.at(machine).sh("/etc/ha.d/resource.d/postgresql-replica check");
                 assert!(checked.contains("is not set up as a copy"), "{checked}");
             }
             site.types(machine, "systole copy setup");

@@ -1,11 +1,14 @@
 //! Debian's agents and `stonith`, a simulated board behind them, agents that misbehave, and a server with its own certificate.
 
 use super::*;
-use crate::hands::testing::{in_private_network, ip, skipped, write_script};
+use crate::hands::testing::{in_private_network_for, ip, skipped, write_script};
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::{Child, Command};
+
+/// Each call of an agent starts Python, which takes long on a busy machine.
+const SLOW: Duration = Duration::from_secs(600);
 
 fn has(programs: &[&str]) -> bool {
     let lacks = |name: &&&str| !["/usr/sbin", "/usr/bin"].iter().any(|place| Path::new(place).join(name).exists());
@@ -118,7 +121,7 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
     if !has(&["fence_ipmilan", "ipmi_sim", "ipmitool", "stonith"]) {
         return;
     }
-    in_private_network(|| async {
+    in_private_network_for(SLOW, || async {
         ip("link set lo up");
         let room = tempfile::tempdir().unwrap();
         let (mut board, done) = (board(room.path()), || fs::read_to_string(room.path().join("done")).unwrap());
@@ -144,7 +147,7 @@ fn a_certificate_of_its_own_is_believed_only_where_the_line_names_it() {
     if !has(&["openssl"]) {
         return;
     }
-    in_private_network(|| async {
+    in_private_network_for(SLOW, || async {
         ip("link set lo up");
         let room = tempfile::tempdir().unwrap();
         let make = "chmod 755 . && echo OFF >is && openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
