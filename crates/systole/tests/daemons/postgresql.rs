@@ -56,8 +56,8 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
         timed(&site, "planned move", asked);
     }
     site.pair.never_two(begun);
-    // It can be typed again at any time.
-    site.pair.both().into_iter().for_each(|member| _ = member.sh("systole copy setup"));
+    // It can be typed again at any time, and anywhere.
+    site.pair.both().into_iter().for_each(|member| _ = member.sh("cd /etc; systole --config-dir ha.d copy setup"));
 
     let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64());
     signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL);

@@ -27,7 +27,9 @@ pub struct Verbs {
 impl Verbs {
     pub fn of<'a>(group: &'a Group, configuration: &'a Configuration) -> impl Iterator<Item = Verbs> + 'a {
         group.resources.iter().filter_map(move |resource| {
-            let (path, core) = (resource.copy.clone()?, &configuration.core);
+            // Scripts run in `/`, and `--config-dir` may be relative.
+            let path = resource.copy.as_ref().map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))?;
+            let core = &configuration.core;
             let peer = core.nodes.iter().find(|node| **node != core.me)?.as_str();
             let unicast = configuration.media.iter().filter_map(|medium| match medium {
                 Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. } => Some(host.as_str()),

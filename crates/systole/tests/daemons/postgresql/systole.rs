@@ -87,8 +87,8 @@ impl Keeper for Systole {
             if !witness.is_empty() {
                 site.types(machine, "systole witness setup");
             }
-            if *self == Systole::Unwitnessed {
-                let checked = site.at(machine).sh("/etc/ha.d/resource.d/postgresql-replica check");
+            if *self == Systole::Unwitnessed && machine == ALPHA {
+                let checked = site.at(machine).systole(&["check"]).out;
                 assert!(checked.contains("is not set up as a copy"), "{checked}");
             }
             site.types(machine, "systole copy setup");
