@@ -1,11 +1,13 @@
 //! Datagram media of the heartbeat: broadcast, multicast and unicast, bound to one interface (WIRE 10).
 //! Not here: frames, authentication, which link a frame counts for.
 
+mod batch;
 mod caller;
 mod open;
 mod receive;
 mod refusals;
 
+pub use batch::Batch;
 pub use caller::Caller;
 pub use refusals::OpenPort;
 
@@ -18,8 +20,6 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// One datagram that arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Received {
-    /// Bytes now in the buffer; a longer datagram was cut to it.
-    pub len: usize,
     /// When the kernel took it in, on CLOCK_MONOTONIC ([`wait::monotonic_ns`]); not when we came to read it.
     pub at_ns: u64,
     pub from: SocketAddr,
@@ -128,9 +128,9 @@ impl UdpLink {
         self.receiver.is_some()
     }
 
-    /// The next datagram; `None` when there is none now.
-    pub fn receive(&mut self, buf: &mut [u8]) -> io::Result<Option<Received>> {
-        self.receiver.as_mut().map_or(Ok(None), |r| r.receive(buf))
+    /// Gives `each` the datagrams that wait, as many as the batch holds. True: it was full, so more may wait.
+    pub fn receive(&mut self, batch: &mut Batch, each: impl FnMut(&[u8], Received)) -> io::Result<bool> {
+        self.receiver.as_mut().map_or(Ok(false), |r| r.receive(batch, each))
     }
 
     /// Sends one datagram. `false` when the interface's queue is full, or a firewall of this machine keeps it: the datagram is

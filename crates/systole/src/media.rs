@@ -23,7 +23,7 @@ use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::{Configuration, Medium};
 use systole_core::{LinkName, NodeName, Power};
-use systole_sys::udp::{Received, UdpLink};
+use systole_sys::udp::{Batch, Received, UdpLink};
 use systole_sys::wait;
 use systole_wire::{Heard, Reject, Session, Written};
 
@@ -31,12 +31,10 @@ use systole_wire::{Heard, Reject, Session, Written};
 const BURST: usize = 256;
 /// And as many bytes: the digest of one long datagram costs as much as those of two hundred beats.
 const BURST_BYTES: usize = 256 * 1024;
-/// Room for the longest frame.
-const BUFFER: usize = 64 * 1024;
 
 pub struct Media {
     slots: Vec<Slot>,
-    buffer: Vec<u8>,
+    batch: Batch,
     /// The last datagram sent: broadcasts come back to us, and need no digest to be known as ours.
     last_sent: Vec<u8>,
     senders: Senders,
@@ -101,7 +99,7 @@ impl Media {
         };
         Media {
             slots: configuration.media.iter().map(slot).collect(),
-            buffer: vec![0; BUFFER],
+            batch: Batch::default(),
             last_sent: Vec::new(),
             senders: Senders::new(configuration),
             hears_refusals: configuration.hears_refusals(),
@@ -121,12 +119,12 @@ impl Media {
 
     /// Takes what has arrived on one medium.
     pub fn receive(&mut self, index: usize, session: &mut Session, arrivals: &mut Vec<Arrival>) -> Option<Change> {
-        let Media { slots, buffer, last_sent, senders, .. } = self;
+        let Media { slots, batch, last_sent, senders, .. } = self;
         let slot = slots.get_mut(index)?;
         let link = &slot.link;
         let result = match &mut slot.line {
             Line::Closed | Line::Opening(_) => Ok(()),
-            Line::Udp(udp) => receive_datagrams(udp, buffer, last_sent, |bytes, Received { at_ns, from, .. }| {
+            Line::Udp(udp) => receive_datagrams(udp, batch, last_sent, |bytes, Received { at_ns, from }| {
                 let read = session.read_datagram(bytes);
                 if let Ok(Some(heard)) = &read {
                     senders.learn(&heard.message.from, from.ip());
@@ -264,21 +262,18 @@ impl Media {
 
 fn receive_datagrams(
     udp: &mut UdpLink,
-    buffer: &mut [u8],
+    batch: &mut Batch,
     own: &[u8],
     mut each: impl FnMut(&[u8], Received),
 ) -> io::Result<()> {
-    let mut total = 0;
-    for _ in 0..BURST {
-        if total >= BURST_BYTES {
-            break;
-        }
-        let Some(received) = udp.receive(buffer)? else { break };
-        total += received.len;
-        let bytes = buffer.get(..received.len).unwrap_or_default();
-        if bytes != own {
-            each(bytes, received);
-        }
+    let (mut count, mut total, mut more) = (0, 0, true);
+    while more && count < BURST && total < BURST_BYTES {
+        more = udp.receive(batch, |bytes, received| {
+            (count, total) = (count + 1, total + bytes.len());
+            if bytes != own {
+                each(bytes, received);
+            }
+        })?;
     }
     Ok(())
 }

@@ -14,7 +14,10 @@
 //! under the digits of authkeys in lower case. The number is the nonce, so none comes twice under a key, whatever happens to disks
 //! and clocks. A serial link carries `=` and the same bytes in unpadded base64, as one line between the markers of the text form.
 
+mod ciphers;
 pub(crate) mod content;
+
+pub(crate) use ciphers::Ciphers;
 
 use crate::auth::Method;
 use crate::frame::{FRAME_MAX, Frame};
@@ -23,8 +26,8 @@ use crate::reject::Reject;
 use crate::text;
 use crate::verified::{Form, Proof, Verified};
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use chacha20poly1305::Nonce;
 use chacha20poly1305::aead::{Aead, Payload};
-use chacha20poly1305::{ChaCha20Poly1305, KeyInit, Nonce};
 use content::Content;
 use systole_core::NodeName;
 
@@ -60,10 +63,9 @@ impl Header {
         Some((first & 0x0f, Header { sender: u32::from_be_bytes(*sender), life: u64::from_be_bytes(*life), number }))
     }
 
-    fn cipher(self, keys: &Keys, key: u8) -> Result<(ChaCha20Poly1305, Nonce), Reject> {
-        let [_, _, _, _, origin @ ..] = ((u128::from(self.sender) << 64) | u128::from(self.life)).to_be_bytes();
+    fn nonce(self) -> Nonce {
         let [_, _, _, _, nonce @ ..] = u128::from(self.number).to_be_bytes();
-        Ok((ChaCha20Poly1305::new((&*keys.derive(key, &origin)?).into()), nonce.into()))
+        nonce.into()
     }
 }
 
@@ -84,29 +86,32 @@ pub(crate) fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
 /// Seals any content. Nothing when the signing key is not a sealed one, or the number is too high.
 /// A header must never be used twice: [`Session`](crate::Session) sees to that.
 pub fn seal(header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
-    let (key, _) = keys.active();
-    let (cipher, nonce) = header.cipher(keys, key).ok().filter(|_| header.number < NUMBERS)?;
+    seal_by(&mut Ciphers::default(), header, content, keys)
+}
+
+pub(crate) fn seal_by(ciphers: &mut Ciphers, header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
+    let (key, _) = Some(keys.active()).filter(|_| header.number < NUMBERS)?;
     let mut bytes = header.bytes(key);
-    bytes.extend(cipher.encrypt(&nonce, Payload { msg: content, aad: &bytes }).ok()?);
+    let payload = Payload { msg: content, aad: &bytes };
+    bytes.extend(ciphers.with(keys, key, header, |cipher| cipher.encrypt(&header.nonce(), payload).ok()).ok()?);
     Some(bytes)
 }
 
 /// Checks the tag, and only then reads the content.
-pub(crate) fn open(bytes: &[u8], keys: &Keys) -> Result<Verified<(Header, Content)>, Reject> {
+pub(crate) fn open(ciphers: &mut Ciphers, bytes: &[u8], keys: &Keys) -> Result<Verified<(Header, Content)>, Reject> {
     if bytes.len() > FRAME_MAX {
         return Err(Reject::TooLong);
     }
     let (aad, msg) = bytes.split_at_checked(HEADER).filter(|(_, rest)| rest.len() >= TAG).ok_or(Reject::Cut)?;
     let (key, header) = Header::read(aad).ok_or(Reject::Cut)?;
-    let (cipher, nonce) = header.cipher(keys, key)?;
-    let plain = cipher.decrypt(&nonce, Payload { msg, aad }).map_err(|_| Reject::WrongDigest(key))?;
+    let plain = ciphers.with(keys, key, header, |cipher| cipher.decrypt(&header.nonce(), Payload { msg, aad }).ok())?;
     let proof = Proof { form: Form::Sealed, method: Method::Sealed, key };
     Ok(Verified::new((header, Content::read(&plain)?), proof))
 }
 
 /// One frame by itself, for tools. A short beat shows only its own numbers.
 pub(crate) fn fields(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
-    open(bytes, keys)?.try_map(|(_, content)| content.into_fields())
+    open(&mut Ciphers::default(), bytes, keys)?.try_map(|(_, content)| content.into_fields())
 }
 
 /// A sealed frame as a serial link carries it.

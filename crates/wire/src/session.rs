@@ -17,7 +17,7 @@ use crate::message::{self, EncodeError, Stamp};
 use crate::netstring::{encode_both, encode_net};
 use crate::reject::Reject;
 use crate::sealed::content::Content;
-use crate::sealed::{self, Header};
+use crate::sealed::{self, Ciphers, Header};
 use crate::serial::TextStream;
 use crate::verified::Verified;
 use crate::{remarks, text};
@@ -51,6 +51,7 @@ pub struct Written {
 #[derive(Debug)]
 pub struct Session {
     keys: Keys,
+    ciphers: Ciphers,
     me: NodeName,
     /// That of the last frame sealed.
     header: Header,
@@ -66,7 +67,8 @@ impl Session {
     pub fn new(keys: Keys, me: &NodeName, nodes: &[NodeName], life: u64) -> Session {
         let peers = nodes.iter().filter(|node| *node != me).map(Peer::new).collect();
         let header = Header { sender: sealed::sender(me), life, number: 0 };
-        Session { keys, me: me.clone(), header, said: Said::default(), word: None, words: 0, peers }
+        let (ciphers, said) = (Ciphers::default(), Said::default());
+        Session { keys, ciphers, me: me.clone(), header, said, word: None, words: 0, peers }
     }
 
     /// The same life, for its last words after it has ended. Each process gets numbers of its own, which the life never reached.
@@ -90,7 +92,7 @@ impl Session {
 
     /// Numbers and words go on under other keys, so a change costs no frame.
     pub fn use_keys(&mut self, keys: Keys) {
-        self.keys = keys;
+        (self.keys, self.ciphers) = (keys, Ciphers::default());
     }
 
     /// `line`: a serial link wants it too.
@@ -119,7 +121,8 @@ impl Session {
         let content = self.content(message, remarks.is_none(), frame)?;
         let next = self.header.number.checked_add(1).filter(|next| *next != POSTHUMOUS);
         self.header.number = next.ok_or(EncodeError::Exhausted)?;
-        let datagram = sealed::seal(self.header, &content.bytes(), &self.keys).ok_or(EncodeError::Exhausted)?;
+        let datagram = sealed::seal_by(&mut self.ciphers, self.header, &content.bytes(), &self.keys)
+            .ok_or(EncodeError::Exhausted)?;
         let line = if line { sealed::line(&datagram) } else { Vec::new() };
         Ok(Written { datagram, line, steady: matches!(content, Content::Short { .. }) })
     }

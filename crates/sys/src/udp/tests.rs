@@ -11,23 +11,27 @@ const PORT: u16 = 694;
 /// The next datagram. The descriptor is borrowed beside the link, so it is waited for by a copy.
 fn next(link: &mut UdpLink) -> (Vec<u8>, Received) {
     let fd = link.as_fd().try_clone_to_owned().unwrap();
-    let mut buf = [0_u8; 2048];
-    let got = wait_for(&fd, || link.receive(&mut buf).unwrap());
-    (buf[..got.len].to_vec(), got)
+    wait_for(&fd, || waiting(link).into_iter().next())
+}
+
+/// Empties the socket.
+fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, Received)> {
+    let (mut batch, mut all) = (Batch::default(), Vec::new());
+    while link.receive(&mut batch, |bytes, received| all.push((bytes.to_vec(), received))).unwrap() {}
+    all
 }
 
 /// Sends until it arrives: a neighbour must first be found, and IPv6 needs its moment after the cable.
 fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> Received {
     let fd = at.as_fd().try_clone_to_owned().unwrap();
-    let mut buf = [0_u8; 2048];
-    let got = wait_for(&fd, || {
+    let (bytes, got) = wait_for(&fd, || {
         if let Err(e) = from.send(words) {
             let waiting = [libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EHOSTUNREACH];
             assert!(e.raw_os_error().is_some_and(|n| waiting.contains(&n)), "{e}");
         }
-        at.receive(&mut buf).unwrap()
+        waiting(at).into_iter().next()
     });
-    assert_eq!(&buf[..got.len], words);
+    assert_eq!(bytes, words);
     got
 }
 
@@ -51,7 +55,7 @@ fn broadcast_reaches_the_peer_and_does_not_wake_us() {
         assert!(got.at_ns >= before - 1_000_000 && got.at_ns <= monotonic_ns());
         // By now it would be back; what the other one says is the first that is heard here.
         heard(&theirs, &mut ours, b"answer");
-        assert!(theirs.receive(&mut [0; 10]).unwrap().is_none());
+        assert!(waiting(&mut theirs).is_empty());
     });
 }
 
@@ -96,14 +100,14 @@ fn a_stepped_wall_clock_makes_the_moment_now() {
     let second = 1_000_000_000;
     let mut receiver = receive::Receiver::new(socket, 100 * second, 10 * second);
     let stamp = |s: u64| Some(s * second);
-    assert_eq!(receiver.moment(stamp(103), 104 * second, 14 * second), 13 * second);
+    assert_eq!(receiver.clock(104 * second, 14 * second)(stamp(103)), 13 * second);
     // Set back by an hour, and forward: the datagram counts as fresh; the one after it is measured again.
-    assert_eq!(receiver.moment(stamp(105), 50 * second, 15 * second), 15 * second);
-    assert_eq!(receiver.moment(stamp(50), 51 * second, 16 * second), 15 * second);
-    assert_eq!(receiver.moment(stamp(51), 9000 * second, 17 * second), 17 * second);
+    assert_eq!(receiver.clock(50 * second, 15 * second)(stamp(105)), 15 * second);
+    assert_eq!(receiver.clock(51 * second, 16 * second)(stamp(50)), 15 * second);
+    assert_eq!(receiver.clock(9000 * second, 17 * second)(stamp(51)), 17 * second);
     // A stamp from the future and none at all.
-    assert_eq!(receiver.moment(stamp(9900), 9001 * second, 18 * second), 18 * second);
-    assert_eq!(receiver.moment(None, 9002 * second, 19 * second), 19 * second);
+    assert_eq!(receiver.clock(9001 * second, 18 * second)(stamp(9900)), 18 * second);
+    assert_eq!(receiver.clock(9002 * second, 19 * second)(None), 19 * second);
 }
 
 #[test]
@@ -117,7 +121,7 @@ fn multicast_reaches_its_group_and_loops_back_when_asked() {
         assert_eq!(next(&mut ours).0, b"to all");
         // Their loop is off: what they send reaches us, not them.
         heard(&theirs, &mut ours, b"back");
-        assert!(theirs.receive(&mut [0; 10]).unwrap().is_none());
+        assert!(waiting(&mut theirs).is_empty());
     });
 }
 
@@ -231,7 +235,7 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
         assert!(until(false) && !refuses(), "the daemon is there");
         // The socket that is bound to the device goes first, even if another one is older.
         let held = there(&right, || OpenPort::hold(PORT, false));
-        while theirs.receive(&mut [0; 10]).unwrap().is_some() {}
+        waiting(&mut theirs);
         heard(&ours, &mut theirs, b"beat");
         drop(theirs);
         assert!(!refuses() && !refuses(), "the port is held");
@@ -249,5 +253,23 @@ fn what_we_send_to_ourselves_is_not_refused() {
             assert!(ours.send(b"beat").unwrap());
             assert!(!ours.was_refused());
         }
+    });
+}
+
+#[test]
+fn more_datagrams_than_a_batch_holds_come_whole_and_in_order() {
+    in_private_network(|| {
+        let right = cable();
+        let ours = UdpLink::bcast("left", PORT, &[]).unwrap();
+        let mut theirs = there(&right, || UdpLink::bcast("right", PORT, &[]));
+        // The first is the longest that there is, and the short ones use its room again.
+        let sent: Vec<Vec<u8>> = (0..40).map(|n| vec![n; if n == 0 { 65_507 } else { usize::from(n) - 1 }]).collect();
+        sent.iter().for_each(|bytes| assert!(ours.send(bytes).unwrap()));
+        let (fd, mut came) = (theirs.as_fd().try_clone_to_owned().unwrap(), Vec::new());
+        wait_for(&fd, || {
+            came.extend(waiting(&mut theirs).into_iter().map(|(bytes, _)| bytes));
+            (came.len() >= sent.len()).then_some(())
+        });
+        assert!(came == sent);
     });
 }

@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use systole_core::{Body, ClaimState};
-use systole_sys::udp::UdpLink;
+use systole_sys::udp::{Batch, Received, UdpLink};
 use systole_sys::wait::{self, PollFd, PollFlags, monotonic_ns};
 use systole_wire::{Keys, Method};
 
@@ -135,13 +135,11 @@ impl Shared {
     }
 
     fn hear(&self, beats: &mut UdpLink, keys: &Keys) {
-        let mut buffer = [0_u8; 65536];
-        while let Ok(Some(received)) = beats.receive(&mut buffer) {
-            let bytes = buffer.get(..received.len).unwrap_or_default();
-            if let Some(what) = beat(bytes, keys) {
-                self.seen().push(Seen { at_ns: received.at_ns, what });
-            }
-        }
+        let mut note = |bytes: &[u8], received: Received| {
+            self.seen().extend(beat(bytes, keys).map(|what| Seen { at_ns: received.at_ns, what }));
+        };
+        let mut batch = Batch::default();
+        while beats.receive(&mut batch, &mut note).unwrap_or(false) {}
     }
 }
 

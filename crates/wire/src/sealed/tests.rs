@@ -38,7 +38,7 @@ fn the_bytes_are_those_of_the_format() {
 #[test]
 fn no_bit_can_be_changed_and_no_byte_cut_or_added() {
     let (bytes, keys) = (sealed(HEADER_OF_ALPHA), keys("ours"));
-    assert_eq!(open(&bytes, &keys).unwrap().into_inner(), (HEADER_OF_ALPHA, whole()));
+    assert_eq!(open(&mut Ciphers::default(), &bytes, &keys).unwrap().into_inner(), (HEADER_OF_ALPHA, whole()));
     let flipped = (0..bytes.len() * 8).map(|bit| {
         let mut bytes = bytes.clone();
         bytes[bit / 8] ^= 1 << (bit % 8);

@@ -71,7 +71,7 @@ impl Peer {
 
 impl Session {
     pub(super) fn hear(&mut self, bytes: &[u8]) -> Result<Option<Heard>, Reject> {
-        let opened = sealed::open(bytes, &self.keys)?;
+        let opened = sealed::open(&mut self.ciphers, bytes, &self.keys)?;
         let proof = opened.proof();
         let (header, content) = opened.into_inner();
         let (heard, word, echoed) = match content {

@@ -183,7 +183,7 @@ fn last_words_are_fresh_and_use_no_number_twice() {
             (hands.session.posthumous(process), alpha.last.clone(), alpha.heard.clone());
         let written = hands.beat();
         assert_eq!(beta.hear(&written).as_ref(), Some(&hands.last));
-        sealed::open(&written.datagram, &keys(1)).unwrap().get().0.number
+        sealed::open(&mut Ciphers::default(), &written.datagram, &keys(1)).unwrap().get().0.number
     });
     assert!(said[0] > POSTHUMOUS && said[1] > said[0] + 100, "{said:?}");
 }
@@ -197,6 +197,15 @@ fn each_node_changes_between_open_and_sealed_by_itself_and_no_frame_is_lost() {
         assert_eq!(talk(&mut alpha, &mut beta, 4)[3].steady, (one, other) == (1, 1));
         assert!(beta.hear(&alpha.aside()).is_some() && alpha.hear(&beta.aside()).is_some());
     }
+}
+
+#[test]
+fn a_key_that_was_replaced_under_its_number_neither_opens_nor_seals() {
+    let (mut alpha, mut beta) = pair();
+    talk(&mut alpha, &mut beta, 4);
+    beta.session.use_keys(Keys::new(1, [(1, Method::Sealed, b"another".to_vec())]).unwrap());
+    assert_eq!(beta.session.read_datagram(&alpha.beat().datagram), Err(Reject::WrongDigest(1)));
+    assert_eq!(alpha.session.read_datagram(&beta.beat().datagram), Err(Reject::WrongDigest(1)));
 }
 
 proptest! {
