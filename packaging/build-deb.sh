@@ -21,5 +21,6 @@ else
     "$target/deb/systole-manual" "$program"
 fi
 packaging/licences.sh
-packaging/pack.sh "$program" "$version" "$architecture" "$directory" deb
+# Somebody waits for this package, and copies it only twice.
+DPKG_DEB_COMPRESSOR_LEVEL=1 packaging/pack.sh "$program" "$version" "$architecture" "$directory" deb
 ln -f "$directory/systole_$version-1_$architecture.deb" "$directory/systole.deb"

@@ -72,7 +72,8 @@ pub(super) fn head(mut head: Fields) -> Result<Entry, serde_json::Error> {
         *middle = to_raw_value(&fields)?;
     }
     head.insert("origin".to_owned(), to_raw_value(&origin)?);
-    serde_json::from_str(to_raw_value(&BTreeMap::from([("head", head)]))?.get())
+    // From bytes, as all other entries. From text, the reader of the whole core would be in the program twice.
+    serde_json::from_slice(to_raw_value(&BTreeMap::from([("head", head)]))?.get().as_bytes())
 }
 
 /// A picture of format 1 as one of today.

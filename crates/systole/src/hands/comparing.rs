@@ -218,7 +218,8 @@ fn cannot_answer(node: &NodeStatus) -> Option<&'static str> {
 }
 
 fn understood<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|_| format!("what {node} answers is not understood; are both of one version?"))
+    serde_json::from_slice(text.as_bytes())
+        .map_err(|_| format!("what {node} answers is not understood; are both of one version?"))
 }
 
 /// A text cut into pieces; nothing where there would be too many.
