@@ -122,6 +122,8 @@ impl World {
         if !silence.is_some_and(|s| s.limit == Some(Verdict::Pulseless) && s.verdict == node.clock.shows(self.now)) {
             return;
         }
+        self.totals.pulseless += 1;
+        self.totals.pulseless_reached += u64::from(self.is_reached(other, 0));
         // Heart may not have read yet what hands found while it did not run.
         let Some(pulse) = node.view.pulses[other].as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
         let needed = (2 * watch.pulse_gap_ms.max(200) + 200) * MS / 100 * 98;

@@ -20,6 +20,10 @@ pub struct Totals {
     pub nobody_ns: u64,
     /// Runs in which one group had two masters for more than half a second in all.
     pub runs_with_two: u64,
+    /// Groups taken from a machine without a pulse.
+    pub pulseless: u64,
+    /// Of those: clients reached that machine in that moment. It was cut from its peer, or had just come back.
+    pub pulseless_reached: u64,
 }
 
 /// How a group stands just now.
@@ -66,6 +70,8 @@ impl Totals {
         self.two_ns += other.two_ns;
         self.nobody_ns += other.nobody_ns;
         self.runs_with_two += other.runs_with_two;
+        self.pulseless += other.pulseless;
+        self.pulseless_reached += other.pulseless_reached;
     }
 }
 
@@ -75,13 +81,16 @@ impl fmt::Display for Totals {
         let seconds = |ns: u64| ns as f64 / SECOND as f64;
         write!(
             f,
-            "two masters {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of {:.0} s",
+            "two masters {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of {:.0} s; \
+             {} takeovers by the pulse, {} from a machine that clients reached",
             seconds(self.two_ns),
             share(self.two_ns),
             self.runs_with_two,
             seconds(self.nobody_ns),
             share(self.nobody_ns),
-            seconds(self.groups_ns)
+            seconds(self.groups_ns),
+            self.pulseless,
+            self.pulseless_reached
         )
     }
 }
