@@ -231,7 +231,7 @@ impl Bench {
         Bench::of(&configuration, &Surroundings::default())
     }
 
-    fn of(configuration: &Configuration, around: &Surroundings) -> Bench {
+    pub fn of(configuration: &Configuration, around: &Surroundings) -> Bench {
         let (tell, reports) = unbounded_channel();
         let executor = Executor::with(configuration, tell, around);
         let groups = configuration.groups.iter().map(|g| g.id).collect();

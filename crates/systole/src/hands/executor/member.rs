@@ -77,7 +77,8 @@ pub fn of_group(
             Member::Agent(Box::new(agent.configured(usual, retries, around.limits)))
         }
         (ResourceKind::MailTo, None) => {
-            Member::Mail(MailTo::new(&resource.arguments, &group.key, me, around.mailer.clone()))
+            let name = group.name.as_ref().unwrap_or(&group.key);
+            Member::Mail(MailTo::new(&resource.arguments, name, me, around.mailer.clone()))
         }
         (_, None) => address(&resource.word, &resource.arguments),
     };

@@ -5,13 +5,12 @@ use crate::bridge::Level;
 use crate::seldom::Window;
 use letter::{Address, Letter};
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
-use tokio::io::AsyncWriteExt;
 
 mod letter;
+mod sendmail;
 mod smtp;
 
 /// A mail that is not handed over by then is given up.
@@ -165,33 +164,13 @@ fn address(word: &str) -> Result<Address, MailError> {
 
 async fn hand_over(mailer: &Mailer, letter: Letter, recipients: Vec<String>) -> Result<(), MailError> {
     if mailer.sendmail.exists() {
-        return sendmail(mailer, &letter, &recipients).await;
+        return sendmail::send(&letter, &mailer.sendmail, &recipients).await.map_err(MailError::Refused);
     }
     let (host, port) = &mailer.smtp;
     smtp::send(&letter, host, *port).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::ConnectionRefused => MailError::NoMailer(mailer.clone()),
         _ => MailError::Refused(error.to_string()),
     })
-}
-
-async fn sendmail(mailer: &Mailer, letter: &Letter, recipients: &[String]) -> Result<(), MailError> {
-    let refused = |error: std::io::Error| MailError::Refused(format!("{}: {error}", mailer.sendmail.display()));
-    let mut command = tokio::process::Command::new(&mailer.sendmail);
-    command.args(["-i", "--"]).args(recipients).env_clear().env("PATH", crate::hands::agent::environment::PATH);
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).current_dir("/");
-    let mut child = command.process_group(0).kill_on_drop(true).spawn().map_err(refused)?;
-    if let Some(mut input) = child.stdin.take() {
-        // A program gets the line ends of Unix and adds the CR itself.
-        let text = letter.text.replace("\r\n", "\n");
-        // A mailer that refuses without reading breaks the pipe; its exit code tells more than that error.
-        let _ = input.write_all(text.as_bytes()).await;
-    }
-    let status = child.wait().await.map_err(refused)?;
-    let words = || crate::hands::agent::process::exit_words(status);
-    if status.success() {
-        return Ok(());
-    }
-    Err(MailError::Refused(format!("{} gave {}", mailer.sendmail.display(), words())))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, Stage, in_private_network, ip, resource, until, write_script};
+use crate::hands::testing::{Bench, Stage, configuration, in_private_network, ip, resource, until, write_script};
 use std::io::{BufRead, BufReader, Write};
 use systole_config::{Resource, ResourceKind};
 use systole_core::{Condition, JobKind, Outcome};
@@ -66,6 +66,20 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
         until("the second mail", || mails().len() >= 2).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
         assert_eq!(mails().len(), 2);
+    });
+}
+
+#[test]
+fn a_mail_names_the_group_as_its_owner_does_and_a_refusal_has_the_words_of_the_mailer() {
+    in_private_network(|| async {
+        let stage = Stage::new();
+        let sendmail = stage.path("sendmail");
+        write_script(&sendmail, "#!/bin/sh\necho \"not taken: $(grep ^Subject)\" >&2\nexit 65\n");
+        let mut configuration = configuration(vec![vec![mail("MailTo::root")]]);
+        configuration.groups[0].name = Some("shop".to_owned());
+        let mut bench = Bench::of(&configuration, &around(&sendmail.display().to_string(), 25));
+        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        bench.note("gave exit code 65: not taken: Subject: Resource group shop: started on alpha").await;
     });
 }
 
