@@ -49,6 +49,9 @@ pub(crate) struct Voices {
     withheld: Vec<GroupId>,
     /// A person has said that both other voices are gone, or the other two nodes have left.
     vouched: bool,
+    /// When that person said it, while it does not count yet: a voice that has just died still passes for present.
+    #[serde(default)]
+    vouching: Option<Moment>,
     /// What the next beat says, and since when it asks for an answer.
     word: Option<Vote>,
     asks_since: Option<Moment>,

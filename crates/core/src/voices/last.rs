@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A node leaves without its promise if the disk takes longer.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(1);
 
-fn stays(peer: &Peer) -> bool {
+pub(super) fn stays(peer: &Peer) -> bool {
     peer.is_alive() && !peer.is_leaving()
 }
 

@@ -3,6 +3,7 @@
 //! voice answers, and its services run on. Not here: the signs (peer/signs.rs), the kernel's lifetime (group/addresses.rs).
 
 use super::Disk;
+use super::last::stays;
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
 use crate::group::{Group, Move};
@@ -10,7 +11,7 @@ use crate::output::{Event, Output};
 use crate::peer::Peer;
 use crate::question::Probing;
 use crate::time::{Moment, ms32};
-use crate::vote::{Rule, Seat};
+use crate::vote::{Rule, Seat, ThirdVoice};
 use std::time::Duration;
 
 /// After a sign, the voices get this long to answer. With it a holder is gone 20 ms before the earliest verdict by the pulse.
@@ -78,19 +79,38 @@ impl Cluster {
             .map_or(0, |(noticed, respite)| ms32(noticed + respite))
     }
 
-    /// A person says that both other voices are gone. That counts until one of them is heard.
+    /// A person says that both other voices are gone. That counts from when this node misses them too, until one is heard.
     pub(crate) fn vouch(&mut self) {
-        self.voices.vouched = self.rule() != Rule::Pair;
+        self.voices.vouching = (self.rule() != Rule::Pair).then_some(self.clock.now);
         if self.voices.agreed.spares.take().is_some() {
             self.voices.disk = Disk::Unknown;
         }
     }
 
-    pub(super) fn settle_lease(&mut self) {
+    /// Has the witness lately said yes or no?
+    fn witness_speaks(&self) -> bool {
         let me = Some(Seat::of(&self.settings.me, &self.settings.nodes));
         let refused = self.voices.row.barred || self.voices.contact.out == me;
         let answered = self.rule() == Rule::Majority && self.lasts(self.voices.by_witness);
-        if answered || refused && !self.is_witness_lost() {
+        answered || refused && !self.is_witness_lost()
+    }
+
+    fn settle_vouching(&mut self) {
+        let Some(said) = self.voices.vouching else { return };
+        let mut heard = self.peers.values().map(|peer| peer.heard.last).chain([self.voices.contact.answered]);
+        // A folder says nothing to a standby that only reads it, and may yet show that the holder lives.
+        let has_witness = self.rule() == Rule::Majority && self.third_voice() != Some(&ThirdVoice::Node);
+        let may_vote = has_witness && self.is_agreed_folder() && !self.is_witness_lost();
+        if heard.any(|at| at > Some(said)) {
+            self.voices.vouching = None;
+        } else if !may_vote && !self.witness_speaks() && !self.peers.values().any(stays) {
+            (self.voices.vouching, self.voices.vouched) = (None, true);
+        }
+    }
+
+    pub(super) fn settle_lease(&mut self) {
+        self.settle_vouching();
+        if self.witness_speaks() {
             self.voices.vouched = false;
         }
         // What waited during a stall may hold the answer.

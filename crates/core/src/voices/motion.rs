@@ -96,7 +96,8 @@ impl Cluster {
     /// Why no vote is to be had, if waiting a moment does not end that.
     pub(crate) fn vote_refused(&self) -> Option<Doubt> {
         let gone = self.peers.values().filter(|peer| self.gone_since(peer).is_some());
-        gone.filter_map(|peer| self.vote_on(peer).err()).find(|doubt| !doubt.is_passing())
+        gone.filter_map(|peer| self.vote_on(peer).err())
+            .find(|doubt| !doubt.is_passing() && self.voices.vouching.is_none())
     }
 
     pub(crate) fn misses_too(&self, third: &Peer, silent: &Peer) -> bool {
