@@ -90,10 +90,12 @@ test-drbd: setup-drbd ## real DRBD in two QEMU guests: each story, then misfortu
 	cargo build --locked --profile deb --package systole
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
 
-sim: ## whole clusters from seeds with faults, judged by invariants; ten minutes on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000
+sim: ## whole clusters from seeds with faults, judged by invariants; half an hour on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000
 	cargo run --locked --profile sim --package systole-sim -- kept
 	cargo run --locked --profile sim --package systole-sim -- hunt --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --data --seeds $$(($(SIM_SEEDS) / 5)) --jobs 2
+	cargo run --locked --profile sim --package systole-sim -- hunt --harmless --seeds $(SIM_SEEDS) --jobs 2
+	cargo run --locked --profile sim --package systole-sim -- hunt --pulse --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- scopes --stride $(SIM_STRIDE) --jobs 2
 
 fuzz: setup-fuzz ## arbitrary bytes for parsers, sockets and core, guided by coverage; a minute for each target

@@ -12,8 +12,8 @@ use systole_sim::hunt::{Hunt, News, hunt, line};
 use systole_sim::kept::KEPT;
 use systole_sim::scope::{Broken, Situation, explore};
 
-const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--data]
-       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--data]
+const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--pulse|--data]
+       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--pulse|--data]
        systole-sim kept
        systole-sim shrink --seed N
        systole-sim scopes [--stride N] [--jobs J]
@@ -22,6 +22,11 @@ const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--d
        systole-sim replay FILE";
 /// Without --verbose only the end of the story of a seed that failed is told.
 const LAST_LINES: usize = 40;
+
+type Run = fn(u64, bool) -> systole_sim::Report;
+/// Seeds other than the usual ones.
+const KINDS: [(&str, Run); 3] =
+    [("--harmless", systole_sim::run_harmless), ("--pulse", systole_sim::run_pulse), ("--data", systole_sim::run_data)];
 
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
@@ -43,16 +48,12 @@ fn main() -> ExitCode {
     let is_flag = |o: &&str| {
         matches!(
             (command.as_str(), *o),
-            ("run", "--verbose") | ("hunt", "--all") | ("run" | "hunt", "--harmless" | "--data")
+            ("run", "--verbose") | ("hunt", "--all") | ("run" | "hunt", "--harmless" | "--pulse" | "--data")
         )
     };
     let flagged = |flag: &str| options.iter().any(|o| o == flag);
     let (verbose, all) = (flagged("--verbose"), flagged("--all"));
-    let run = match (flagged("--harmless"), flagged("--data")) {
-        (true, _) => systole_sim::run_harmless,
-        (_, true) => systole_sim::run_data,
-        _ => systole_sim::run,
-    };
+    let run = KINDS.iter().find(|(flag, _)| flagged(flag)).map_or(systole_sim::run as Run, |(_, run)| *run);
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
     let values = match numbers(&options, known) {
         Ok(values) => values,

@@ -2,9 +2,11 @@
 //! Not here: what an act means (acting.rs).
 
 mod data;
+mod pulse;
 mod witness;
 
 pub use data::draw_data;
+pub use pulse::draw_pulse;
 pub use witness::draw_harmless;
 
 use crate::fault::Fault;

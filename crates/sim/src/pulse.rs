@@ -11,6 +11,9 @@ use crate::world::{Happening, World};
 use systole_core::status::Verdict;
 use systole_core::{Decision, GroupId, Input, LinkName, NodeName, Protocol, Pulse, Pulser, Reply};
 
+/// A machine that wakes this shortly before the verdict is asked no more.
+const UNASKED_NS: u64 = 100 * MS;
+
 /// Hands takes the pulse of another machine.
 #[derive(Debug, Clone)]
 pub(crate) struct Taking {
@@ -123,7 +126,9 @@ impl World {
             return;
         }
         self.totals.pulseless += 1;
-        self.totals.pulseless_reached += u64::from(self.is_reached(other, 0));
+        let waking = self.nodes[other].thawed_at.is_some_and(|at| self.now < at + UNASKED_NS);
+        self.totals.pulseless_reached += u64::from(self.is_reached(other, 0) && !waking);
+        self.totals.pulseless_waking += u64::from(self.is_reached(other, 0) && waking);
         // Heart may not have read yet what hands found while it did not run.
         let Some(pulse) = node.view.pulses[other].as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
         let needed = (2 * watch.pulse_gap_ms.max(200) + 200) * MS / 100 * 98;

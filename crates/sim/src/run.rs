@@ -3,7 +3,7 @@
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{Fault, Injected};
-use crate::misfortune::{draw, draw_data, draw_harmless};
+use crate::misfortune::{draw, draw_data, draw_harmless, draw_pulse};
 use crate::oracle::{Invariant, Violation, endings};
 use crate::script::{Ending, Script};
 use crate::tape::Tape;
@@ -53,6 +53,20 @@ pub fn run_harmless(seed: u64, told: bool) -> Report {
         world.look()
     };
     Report { seed, ..play_in(World::new(boot.plan.clone(), boot.dice, told), story).0 }
+}
+
+/// Runs a seed in which no group may be taken by the pulse from a machine that clients reach.
+pub fn run_pulse(seed: u64, told: bool) -> Report {
+    let script = draw_pulse(seed);
+    let story = |world: &mut World| {
+        live(world, &script)?;
+        if world.totals.pulseless_reached > 0 {
+            let what = "a group was taken by the pulse from a machine that clients reached".to_owned();
+            world.oracle.break_rule(Invariant::S5, world.now, what);
+        }
+        world.look()
+    };
+    Report { seed, ..play_in(World::new(script.plan.clone(), script.dice, told), story).0 }
 }
 
 /// Runs a seed of a pair with copies or fences. When all is mended, every group runs and every copy is complete.

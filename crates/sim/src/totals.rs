@@ -22,8 +22,9 @@ pub struct Totals {
     pub runs_with_two: u64,
     /// Groups taken from a machine without a pulse.
     pub pulseless: u64,
-    /// Of those: clients reached that machine in that moment. It was cut from its peer, or had just come back.
+    /// Of those: clients reached that machine; and it had just woken from a pause, after the last question.
     pub pulseless_reached: u64,
+    pub pulseless_waking: u64,
 }
 
 /// How a group stands just now.
@@ -72,6 +73,7 @@ impl Totals {
         self.runs_with_two += other.runs_with_two;
         self.pulseless += other.pulseless;
         self.pulseless_reached += other.pulseless_reached;
+        self.pulseless_waking += other.pulseless_waking;
     }
 }
 
@@ -82,7 +84,7 @@ impl fmt::Display for Totals {
         write!(
             f,
             "two masters {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of {:.0} s; \
-             {} takeovers by the pulse, {} from a machine that clients reached",
+             {} takeovers by the pulse, {} from a machine that clients reached, {} from one that was waking",
             seconds(self.two_ns),
             share(self.two_ns),
             self.runs_with_two,
@@ -90,7 +92,8 @@ impl fmt::Display for Totals {
             share(self.nobody_ns),
             seconds(self.groups_ns),
             self.pulseless,
-            self.pulseless_reached
+            self.pulseless_reached,
+            self.pulseless_waking
         )
     }
 }

@@ -42,18 +42,25 @@ fn drawn(random: &mut Random, plan: &Plan) -> ThirdVoice {
     }
 }
 
-fn lasting(random: &mut Random, trouble: Trouble) -> Act {
+pub(super) fn lasting(random: &mut Random, trouble: Trouble) -> Act {
     Act::Trouble { trouble, ms: Some(200 + random.below(39_800)) }
+}
+
+/// Two nodes with the same files.
+pub(super) fn plain_pair(random: &mut Random) -> Plan {
+    loop {
+        let plan = Plan::drawn(random);
+        if plan.count() == 2 && plan.settings[0].digest == plan.settings[1].digest {
+            return plan;
+        }
+    }
 }
 
 /// The boot of a pair with a witness, and then a minute of what must move nothing: up to a fifth of the frames lost, a witness that is slow or
 /// gone, a dead router.
 pub fn draw_harmless(seed: u64) -> (Script, Script) {
     let mut random = Random::new(seed);
-    let mut plan = Plan::drawn(&mut random);
-    while plan.count() != 2 || plan.settings[0].digest != plan.settings[1].digest {
-        plan = Plan::drawn(&mut random);
-    }
+    let plan = plain_pair(&mut random);
     let (boots, mut acts) = ((0..2).map(|node| Step { at_ms: 0, act: Act::Boot { node } }).collect(), Vec::new());
     for _ in 0..2 + random.below(5) {
         let trouble = match random.below(7) {
