@@ -87,9 +87,9 @@ fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {
 }
 
 fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String, String> {
-    let (name, took, more) = match (witness, Place::of(configuration)) {
-        (Witness::Folder(folder), _) => (folder.to_string(), look_at(folder, configuration), of_folder(folder)),
-        (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys), ", with the key of this node"),
+    let (name, took) = match (witness, Place::of(configuration)) {
+        (Witness::Folder(folder), _) => (folder.to_string(), look_at(folder, configuration)),
+        (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys)),
         (Witness::Machine { name, .. }, None) => return Err(format!("{name} has no port")),
     };
     let took = took.map_err(|why| format!("the witness {name} does not count: {why}"))?;
@@ -102,6 +102,8 @@ fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<
             ms(within)
         ));
     }
+    // Only now: a look at a mount that hangs would never return.
+    let more = if let Witness::Folder(folder) = witness { of_folder(folder) } else { ", with the key of this node" };
     Ok(format!("The witness {name} answers in {} (a lease leaves {}){more}.", ms(took), ms(within)))
 }
 

@@ -21,6 +21,7 @@ use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// After this time a question is given up, and its process is killed.
 const DEADLINE: Duration = Duration::from_secs(10);
+pub const LATE: &str = "it does not answer within";
 /// Numbers that are left when older ones are removed.
 const KEPT: usize = 8;
 /// Names have twelve digits, so that the alphabet sorts them.
@@ -125,7 +126,7 @@ impl Folder {
                 Way::Bucket(bucket) => bucket.ask(verb).await,
             }
         };
-        let late = || format!("it does not answer within {} s", DEADLINE.as_secs());
+        let late = || format!("{LATE} {} s", DEADLINE.as_secs());
         tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))
     }
 

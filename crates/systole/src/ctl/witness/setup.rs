@@ -2,6 +2,7 @@
 //! Not here: trying it (witness.rs).
 
 use super::look_at;
+use crate::hands::folder::LATE;
 use crate::hands::folder::bucket::{KEYS, credentials};
 use crate::hands::folder::shell::Ssh;
 use crate::state::{Directory, Store, Writer};
@@ -16,10 +17,10 @@ const APPEND: &str = "sh -c 'umask 077; cd; mkdir -p .ssh && { echo; cat; } >>.s
 
 pub(super) fn run(witness: &Witness, configuration: &Configuration) -> Result<(), String> {
     let Witness::Folder(folder) = witness else { return Ok(()) };
-    if look_at(folder, configuration).is_ok() {
-        return Ok(());
-    }
+    let Err(why) = look_at(folder, configuration) else { return Ok(()) };
     match folder {
+        // The mount hangs, and would hang this process too.
+        Folder::Dir { .. } if why.starts_with(LATE) => Ok(()),
         // Not its parents: they are missing where the mount is.
         Folder::Dir { path } => match std::fs::create_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {

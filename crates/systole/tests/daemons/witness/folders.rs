@@ -89,3 +89,21 @@ fn two_folders_of_one_name_do_not_count() {
     says(&pair.alpha, &["status"], 1, "no third voice counts because of node beta: it finds another folder");
     assert!(voices(&pair.beta)["lease_ms"].is_null());
 }
+
+/// `status` sends a person to `witness test` just then.
+#[test]
+fn the_commands_end_although_the_mount_hangs() {
+    let Ok(disk) = std::fs::File::options().read(true).write(true).open("/dev/fuse") else {
+        return writeln!(std::io::stderr(), "SKIPPED a mount that hangs: there is no /dev/fuse").unwrap();
+    };
+    let (pair, _pi) = three(TIMES, "#@ witness dir:/var/nas/ha");
+    pair.alpha.sh("mkdir /var/nas");
+    // Nobody reads what the kernel asks of this file system.
+    let mut mount = Command::new("nsenter");
+    mount.args(["--all", "--root", "--wd", "--target", &pair.alpha.node.pid().unwrap().to_string()]);
+    mount.args(["mount", "-cint", "fuse", "-o", "fd=0,rootmode=40755,user_id=0,group_id=0", "hangs", "/var/nas"]);
+    assert!(mount.stdin(disk.try_clone().unwrap()).status().unwrap().success());
+    for verb in ["test", "setup"] {
+        says(&pair.alpha, &["witness", verb], 1, "does not count: it does not answer within 10 s");
+    }
+}
