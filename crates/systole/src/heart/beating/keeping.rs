@@ -5,6 +5,7 @@
 use super::Heart;
 use crate::bridge::{Errand, ToHands};
 use systole_core::{GroupId, Job, JobKind, Moment};
+use systole_sys::wait;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -43,8 +44,11 @@ impl Keeping {
 
     /// Is it time to tell hands? A fifth of a lifetime is early enough for a hands that is busy. Where nothing expires it
     /// is told once, so that one that was started anew knows what it found to be ours.
-    fn is_due(&self, since_ns: u64) -> bool {
-        self.told_ns == 0 || self.lifetime_ns.is_some_and(|lifetime| since_ns >= self.told_ns + lifetime / 5)
+    fn is_due(&self, since_ns: u64, now_ns: u64) -> bool {
+        // A lease that no voice renews stands still short of the next fifth. Untold, the address would expire before the lease.
+        let rest = |lifetime| since_ns > self.told_ns && now_ns >= self.told_ns + lifetime / 2;
+        let due = |lifetime| since_ns >= self.told_ns + lifetime / 5 || rest(lifetime);
+        self.told_ns == 0 || self.lifetime_ns.is_some_and(due)
     }
 }
 
@@ -52,7 +56,7 @@ impl Heart {
     /// Tells hands what may stay, if that is due and there is anything.
     pub(super) fn keep_addresses(&mut self) {
         let since_ns = self.lifetime_from(self.keeping.said_ns);
-        if !self.keeping.is_due(since_ns) {
+        if !self.keeping.is_due(since_ns, wait::monotonic_ns()) {
             return;
         }
         let groups: Vec<_> = self.core.entitled().collect();
@@ -106,4 +110,13 @@ impl Heart {
             self.hands.say(&ToHands::Decided { group, decision });
         }
     }
+}
+
+#[test]
+fn hands_hears_the_last_of_a_lease_that_stands_still() {
+    let keeping = Keeping { told_ns: 100 * SECOND_NS, ..Keeping::new(Some(10)) };
+    let is_due = |since_s, now_s| keeping.is_due(since_s * SECOND_NS, now_s * SECOND_NS);
+    assert!(!is_due(101, 101) && is_due(102, 102), "while it is renewed: each fifth");
+    assert!(!is_due(101, 104) && is_due(101, 105));
+    assert!(!is_due(100, 109), "nothing new to tell");
 }
