@@ -102,7 +102,7 @@ fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<
             ms(within)
         ));
     }
-    // Only now: a look at a mount that hangs would never return.
+    // After the answer, because a look at a mount that hangs would never return.
     let more = if let Witness::Folder(folder) = witness { of_folder(folder) } else { ", with the key of this node" };
     Ok(format!("The witness {name} answers in {} (a lease leaves {}){more}.", ms(took), ms(within)))
 }
