@@ -62,9 +62,15 @@ fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files,
         (Some(configuration), Some(authkeys)) => {
             wire_keys(&authkeys).map(|keys| Files { configuration, keys, sources, instead: None })
         }
-        _ => Err("configuration error. `systole check --fix` can mend most of it.".to_owned()),
+        _ => Err(format!("configuration error.{}", offer_to_fix(&reading.diagnostics))),
     };
     (reading.diagnostics, files)
+}
+
+/// A sentence to append. Nothing for a missing file or right, where it cannot help.
+pub fn offer_to_fix(found: &[Diagnostic]) -> &'static str {
+    let unread = found.iter().any(|found| matches!(found.code, "file-missing" | "file-unreadable"));
+    if unread { "" } else { " `systole check --fix` can mend most of it." }
 }
 
 type Source = Result<SourceFile, Unreadable>;

@@ -66,7 +66,7 @@ fn bad_files(found: &[Diagnostic], then: &str) -> ExitCode {
     for diagnostic in found.iter().filter(|d| d.severity >= Severity::Error) {
         eprintln!("{}", check::render(diagnostic));
     }
-    eprintln!("heartbeat: {then} `systole check --fix` can mend most of it.");
+    eprintln!("heartbeat: {then}{}", crate::files::offer_to_fix(found));
     ExitCode::from(BAD_CONFIGURATION)
 }
 
