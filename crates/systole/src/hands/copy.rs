@@ -8,6 +8,7 @@ use super::agent::process::Turn;
 use super::task::{Locked, Task};
 use super::work::Report;
 use course::Course;
+use std::sync::Arc;
 use systole_config::{Configuration, Group};
 use systole_core::right::Steer;
 use tokio::sync::mpsc::UnboundedSender;
@@ -42,7 +43,8 @@ impl Copies {
     pub fn of(group: &Group, configuration: &Configuration, reports: &UnboundedSender<Report>) -> Option<Copies> {
         let scripts: Vec<_> = Verbs::of(group, configuration).map(|verbs| (verbs, false)).collect();
         let (turn, reports, key) = (Turn::default(), reports.clone(), group.key.clone());
-        let course = Course { group: group.id, key, scripts, steer: Steer::default(), turn, reports };
+        let course =
+            Course { group: group.id, key, scripts, steer: Steer::default(), turn, doubt: Arc::default(), reports };
         (!course.scripts.is_empty()).then(|| Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
     }
 
@@ -75,6 +77,12 @@ impl Half {
         let (busy, turn) = (Busy(self), self.copies.0.lock().course.turn.clone());
         turn.wait().await;
         busy
+    }
+
+    /// Waits until the `fit` of a writer fails. That is the first sign of its death, and only its status can tell.
+    pub async fn doubted(&self) {
+        let doubt = Arc::clone(&self.copies.0.lock().course.doubt);
+        doubt.notified().await;
     }
 
     /// Whether it is the writer, by its start, its stop or its status.

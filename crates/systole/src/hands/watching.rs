@@ -109,7 +109,10 @@ async fn ask_now_and_then(runner: &Runner, at: usize, agent: &Agent) -> String {
         pause = period;
     }
     loop {
-        sleep(pause).await;
+        match &agent.copy {
+            Some(copy) => _ = timeout(pause, copy.doubted()).await,
+            None => sleep(pause).await,
+        }
         pause = period;
         let Some(why) = look(runner, at, agent, &mut halfway).await else {
             runner.memory().says(at);

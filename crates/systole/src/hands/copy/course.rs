@@ -7,9 +7,11 @@ use crate::hands::agent::process::Turn;
 use crate::hands::work::Report;
 use crate::protocol::Finding;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 use systole_core::right::{Fit, Role, Sight, Steer};
 use systole_core::{GroupId, Input};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -30,6 +32,7 @@ pub(super) struct Course {
     pub(super) scripts: Vec<(Verbs, bool)>,
     pub(super) steer: Steer,
     pub(super) turn: Turn,
+    pub(super) doubt: Arc<Notify>,
     pub(super) reports: UnboundedSender<Report>,
 }
 
@@ -82,6 +85,9 @@ impl Course {
                 self.note(Level::Info, format!("{} follows the other node.", script.word));
                 place.into_iter().for_each(|place| self.set_aside(script, place));
                 fit = script.fit(false, &self.turn).await;
+            }
+            if *writes && fit.is_err() {
+                self.doubt.notify_waiters();
             }
             worst = worst.max(fit);
         }
