@@ -2,7 +2,7 @@
 //! Not here: what the scripts do (packaging/resource.d), the right (core).
 
 use super::client::{Client, Look};
-use super::output;
+use super::{output, witness};
 use crate::exit;
 use crate::hands::agent::process::Turn;
 use crate::hands::agent::trusted;
@@ -33,7 +33,7 @@ pub struct CopyArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Make this node's half of each copy in haresources: first on the home of its group, which has the data, then on the other
+    /// Set the witness up, and make this node's half of each copy in haresources: first on the home of its group, which has the data, then on the other
     Setup {
         /// Its word in haresources [default: all]
         copy: Option<String>,
@@ -61,6 +61,10 @@ fn setup(word: Option<&str>, paths: &Paths) -> Result<(), String> {
     if copies.is_empty() {
         let which = word.map(|word| format!(" `{}`", clean(word, 200))).unwrap_or_default();
         return Err(format!("haresources has no copy{which}; for example: NODE postgresql-replica 192.168.1.237"));
+    }
+    // First, because a copy serves nobody between its set-up and the start of the daemons.
+    if configuration.witness.is_some() {
+        println!("{}", witness::set_up(paths)?);
     }
     for copy in copies {
         let call = copy.call("setup", Some(("HA_SECRET", &secret(&keys))), Duration::ZERO);

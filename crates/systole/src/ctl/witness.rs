@@ -48,20 +48,23 @@ impl WitnessArgs {
 }
 
 pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
-    let prepare = match arguments.command {
+    let (tried, next) = match arguments.command {
         Command::Serve => return crate::witness::run(paths),
-        Command::Setup => setup::run,
-        Command::Test => |_: &Witness, _: &Configuration| Ok(()),
-    };
-    let tried = of_files(paths).and_then(|(witness, Files { configuration, keys, .. })| {
-        prepare(&witness, &configuration)?;
-        test(&witness, &configuration, keys)
-    });
-    let next = match arguments.command {
-        Command::Setup => "Do the same on the other node. Then, on one after the other: systole reload\n",
-        _ => "",
+        Command::Setup => {
+            (set_up(paths), "Do the same on the other node. Then, on one after the other: systole reload\n")
+        }
+        Command::Test => {
+            (of_files(paths).and_then(|(witness, files)| test(&witness, &files.configuration, files.keys)), "")
+        }
     };
     tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&format!("{said}\n{next}"), 0))
+}
+
+/// Prepares it, tries it, and says how it answers.
+pub fn set_up(paths: &Paths) -> Result<String, String> {
+    let (witness, Files { configuration, keys, .. }) = of_files(paths)?;
+    setup::run(&witness, &configuration)?;
+    test(&witness, &configuration, keys)
 }
 
 fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {

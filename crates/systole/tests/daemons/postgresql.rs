@@ -77,6 +77,17 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
 }
 
 #[test]
+fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
+    let Some(site) = site(&Systole::Seldom) else { return };
+    let killed = Instant::now();
+    signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL);
+    site.wait("its failure", || site.at(ALPHA).said().contains("its status says that it does not run"));
+    site.heals();
+    serves_all(&site, site.writer());
+    timed(&site, "server of the writer killed", killed);
+}
+
+#[test]
 fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
     let Some(mut site) = site(&Systole::Mounted) else { return };
     let before = landmark(&site, ALPHA);

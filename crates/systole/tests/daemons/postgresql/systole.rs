@@ -16,6 +16,8 @@ pub enum Systole {
     Unwitnessed,
     /// A folder that both have mounted. No cut of the network touches it.
     Mounted,
+    /// The same, and the status of PostgreSQL is asked once an hour.
+    Seldom,
     /// A folder on the third machine, behind SSH.
     Nas,
 }
@@ -57,7 +59,7 @@ impl Keeper for Systole {
     fn set_up(&self, site: &mut Site) {
         let witness = match self {
             Systole::Unwitnessed => String::new(),
-            Systole::Mounted => {
+            Systole::Mounted | Systole::Seldom => {
                 let shared = site.shared.insert(Disk::new("/nas"));
                 site.pair.both().into_iter().for_each(|member| shared.mount(member));
                 "#@ witness dir:/nas/ha\n".to_owned()
@@ -73,10 +75,11 @@ impl Keeper for Systole {
         let ha_cf = format!(
             "#@ profile default\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}"
         );
+        let seldom = if *self == Systole::Seldom { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
         for machine in [ALPHA, BETA] {
             install(site, machine);
             site.writes(machine, "ha.cf", &ha_cf);
-            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n"));
+            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n{seldom}"));
         }
         psql(site, ALPHA, TABLE);
         site.types(ALPHA, "systole keygen --write");
@@ -84,14 +87,12 @@ impl Keeper for Systole {
         write(&site.at(BETA).node, "authkeys", &keys, 0o600);
         site.lines.insert("scp -pr /etc/ha.d root@beta:/etc".to_owned());
         for machine in [ALPHA, BETA] {
-            if !witness.is_empty() {
-                site.types(machine, "systole witness setup");
-            }
             if *self == Systole::Unwitnessed && machine == ALPHA {
                 let checked = site.at(machine).systole(&["check"]).out;
                 assert!(checked.contains("is not set up as a copy"), "{checked}");
             }
-            site.types(machine, "systole copy setup");
+            let said = site.types(machine, "systole copy setup");
+            assert_eq!(said.contains("The witness "), !witness.is_empty(), "{said}");
         }
         site.at(THIRD).sh("sync -f /var/lib");
         site.pair.both_mut().into_iter().for_each(|member| member.start());
