@@ -1,5 +1,6 @@
 //! docs/install.md, monitoring.md and operate.md, typed word by word on two new machines, each with a systemd of its own.
 //! Not here: the package as it is published (packaging/test-install.sh); this one has the program under test in it.
+mod data;
 mod pages;
 
 use crate::unit::throwaway::{Throwaway, soon};
@@ -56,6 +57,7 @@ fn package(directory: &Path, version: &str) -> PathBuf {
         strip -o "$1/usr/bin/systole" "$2"
         ln -s ../bin/systole "$1/usr/sbin/systoled"
         cp "$3"/*.service "$1/lib/systemd/system/"
+        install -D -m 755 -t "$1/usr/lib/systole/resource.d" "$3"/resource.d/*
         install -m 755 "$3"/hooks/* "$1/DEBIAN/"
         printf 'Package: systole\nVersion: %s\nArchitecture: amd64\nMaintainer: test <test@localhost>\nDescription: test\n' "$5" \
             >"$1/DEBIAN/control"
@@ -77,11 +79,12 @@ fn package(directory: &Path, version: &str) -> PathBuf {
 /// Units of this machine's systemd that the room leaves out where a test does not bring them: here the journal is read.
 const JOURNAL: [&str; 3] = ["systemd-journald.service", "systemd-journald.socket", "systemd-journald-dev-log.socket"];
 
-/// A machine as Debian leaves it: nothing of a cluster on it, apt that asks nobody, and the package where root is.
-fn machine(number: usize, package: &Path) -> Throwaway {
+/// A machine as Debian leaves it: nothing of a cluster on it, apt that asks nobody, the package where root is, and a mounted NAS.
+fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     let files = [
         ("/etc/systemd/system/network-online.target", ALONE),
         ("/etc/systemd/system/systoled.service.d/test.conf", ALONE),
+        ("/etc/systemd/system/postgresql@.service.d/test.conf", ALONE),
         ("/etc/systemd/system/apache2.service.d/test.conf", APACHE),
         ("/etc/apt/apt.conf.d/99test", "APT::Get::Assume-Yes \"true\";\nAPT::Install-Recommends \"false\";\n"),
         (&format!("/srv/{PACKAGE}"), ""),
@@ -90,7 +93,7 @@ fn machine(number: usize, package: &Path) -> Throwaway {
     let journal = JOURNAL.iter().zip(&journal).map(|(unit, text)| (format!("/etc/systemd/system/{unit}"), text));
     let journal: Vec<_> = journal.collect();
     let files: Vec<_> = files.into_iter().chain(journal.iter().map(|(path, text)| (&**path, text.as_str()))).collect();
-    let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package)]);
+    let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package), ("/mnt/nas", nas)]);
     let name = NAMES[number];
     // Without that file apt makes no index of all manual pages, which takes longer than everything else here.
     let new = format!(
@@ -150,7 +153,9 @@ impl Room {
     fn new() -> Room {
         let directory = tempfile::tempdir().unwrap();
         let package = package(directory.path(), "0.1.0-1");
-        let machines = [machine(0, &package), machine(1, &package)];
+        let nas = directory.path().join("nas");
+        std::fs::create_dir(&nas).unwrap();
+        let machines = [0, 1].map(|number| machine(number, &package, &nas));
         let lab = Lab::new(&Stop::new().unwrap()).unwrap();
         plug(&lab, &machines);
         Room { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), _lab: lab }

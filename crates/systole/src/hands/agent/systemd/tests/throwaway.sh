@@ -2,7 +2,7 @@
 # A systemd of its own for one test: private mounts, processes, network, host name and control groups, on an overlay
 # of the root whose upper half is memory. It ends, and everything with it, when the process of this script ends.
 # Arguments: a directory; the name of a new control group. In the directory: root, laid over the root; and bind, with a
-# line "PATH SOURCE" for each file of this machine to be seen at another path.
+# line "PATH SOURCE" for each file or directory of this machine to be seen at another path.
 # THROWAWAY_ROOT names another root than this machine's, and THROWAWAY_INIT another first process.
 set -eu
 if [ "${3:-}" != inside ]; then
@@ -37,7 +37,7 @@ mkdir -p $root/dev/shm $root/dev/pts $root/etc/systemd/system
 : > $root/dev/console
 cp -r "$1/root/." $root/
 while read -r path source; do
-    : > "$root$path"
+    if [ -d "$source" ]; then mkdir -p "$root$path"; else : > "$root$path"; fi
     mount --bind "$source" "$root$path"
 done < "$1/bind"
 for unit in journald.service journald.socket journald-dev-log.socket journald-audit.socket udevd.service logind.service; do
