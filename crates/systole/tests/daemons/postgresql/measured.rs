@@ -1,5 +1,5 @@
 //! The same seeded misfortunes for Patroni and Systole, side by side: is a confirmed row lost, and how long do clients wait?
-//! `make chaos-data` runs it. `CHAOS_ASYNC=1` has the clients commit without the standby, and then it must fail.
+//! Each goes through them at its own pace. `make chaos-data` runs it. `CHAOS_ASYNC=1` has the clients commit without the standby, and then it must fail.
 //! Not here: the misfortunes themselves (misfortune.rs).
 
 use super::misfortune::{Kind, Misfortune, Whom};
@@ -18,7 +18,7 @@ const LONGEST: Duration = Duration::from_secs(35);
 const HEALING: Duration = Duration::from_secs(90);
 const LOOK: Duration = Duration::from_millis(250);
 
-/// One turn, the same for both.
+/// One turn.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     misfortune: Misfortune,
@@ -29,12 +29,26 @@ struct Plan {
     hurry: Option<Duration>,
 }
 
+/// The same for the same seed, without an end.
+fn plans(seed: u64) -> impl Iterator<Item = Plan> {
+    let (mut dice, mut deck) = (Dice::new(seed, 0), Vec::new());
+    std::iter::from_fn(move || {
+        if deck.is_empty() {
+            deck = Misfortune::deck(&mut dice);
+        }
+        let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
+        let (short, hurry) = (dice.next().is_multiple_of(5), dice.next().is_multiple_of(5).then_some(pause));
+        Some(Plan { misfortune: deck.pop()?, lingers, short, hurry })
+    })
+}
+
 struct Column {
     name: &'static str,
     site: Site,
     whole: bool,
     /// The longest wait of the clients in each misfortune that hit a whole cluster and was not short.
     waits: BTreeMap<Misfortune, Vec<Duration>>,
+    turns: u32,
     persons: u32,
 }
 
@@ -51,7 +65,24 @@ fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
 
 impl Column {
     fn new(name: &'static str, site: Site) -> Column {
-        Column { name, site, whole: true, waits: BTreeMap::new(), persons: 0 }
+        Column { name, site, whole: true, waits: BTreeMap::new(), turns: 0, persons: 0 }
+    }
+
+    fn endure(&mut self, seed: u64, span: Duration) {
+        let (start, mut twice) = (Instant::now(), 0);
+        for plan in plans(seed).take_while(|_| start.elapsed() < span) {
+            let (at, said) = (start.elapsed().as_secs(), self.suffer(plan));
+            let marks = [(plan.short, ", short"), (plan.hurry.is_some(), ", no rest")];
+            let marks: String = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
+            let load = std::fs::read_to_string("/proc/loadavg").unwrap();
+            println!("{at:>5} s  {:<46} {said}  load {}{marks}", plan.misfortune, load.split(' ').next().unwrap());
+            self.turns += 1;
+            // At once, because the logs of the end do not tell when and why.
+            if std::mem::replace(&mut twice, self.site.rows().twice()) != twice {
+                println!("{} has confirmed {twice} numbers twice\n{}", self.name, self.site.logs());
+            }
+        }
+        self.heal();
     }
 
     /// Gives a few words for the line of this turn.
@@ -126,6 +157,7 @@ fn report(columns: &[Column; 2]) {
         println!("| {what} | {} |", columns.each_ref().map(cell).join(" | "));
     };
     println!("\n| | Patroni, etcd on three machines | Systole, two machines and a folder |\n| --- | --- | --- |");
+    line("misfortunes", &|column| column.turns.to_string());
     line("rows confirmed", &|column| column.site.rows().confirmed().len().to_string());
     line("confirmed rows missing", &|column| column.missing().to_string());
     line("numbers confirmed twice", &|column| column.site.rows().twice().to_string());
@@ -147,29 +179,12 @@ fn the_same_misfortunes_for_patroni_and_systole() {
         "CHAOS_SEED={seed}\nSeconds: the longest without a row until the mending, and in all; from the mending to the next turn."
     );
     let mut columns = [Column::new("Patroni", Site::new(&Patroni)), Column::new("Systole", Site::new(&Systole::Nas))];
-    let (start, mut dice, mut deck, mut turns) = (Instant::now(), Dice::new(seed, 0), Vec::new(), 0);
-    while start.elapsed().as_secs() < 60 * minutes {
-        if deck.is_empty() {
-            deck = Misfortune::deck(&mut dice);
+    std::thread::scope(|scope| {
+        for column in &mut columns {
+            scope.spawn(move || column.endure(seed, Duration::from_secs(60 * minutes)));
         }
-        let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
-        let (short, hurry) = (dice.next().is_multiple_of(5), dice.next().is_multiple_of(5).then_some(pause));
-        let (plan, at) = (Plan { misfortune: deck.pop().unwrap(), lingers, short, hurry }, start.elapsed().as_secs());
-        let said = std::thread::scope(|scope| {
-            columns.each_mut().map(|column| scope.spawn(move || column.suffer(plan))).map(|turn| turn.join().unwrap())
-        });
-        let marks = format!("{}{}", if short { ", short" } else { "" }, if hurry.is_some() { ", no rest" } else { "" });
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap();
-        println!(
-            "{at:>5} s  {:<46} {}  load {}{marks}",
-            plan.misfortune,
-            said.join("   "),
-            load.split(' ').next().unwrap()
-        );
-        turns += 1;
-    }
-    columns.iter_mut().for_each(Column::heal);
-    println!("\nCHAOS_SEED={seed}, {turns} misfortunes in {} s", start.elapsed().as_secs());
+    });
+    println!("\nCHAOS_SEED={seed}, {minutes} minutes");
     report(&columns);
     let systole = &columns[1];
     assert_eq!((systole.missing(), systole.site.rows().twice()), (0, 0), "rows missing, and numbers confirmed twice");

@@ -43,6 +43,8 @@ pub struct Confirmed {
 #[derive(Default)]
 struct Book {
     confirmed: Mutex<Vec<Confirmed>>,
+    numbers: Mutex<BTreeSet<u64>>,
+    twice: AtomicU64,
     tags: AtomicU64,
     closed: AtomicBool,
 }
@@ -105,9 +107,8 @@ impl Rows {
     }
 
     /// How many numbers were confirmed a second time.
-    pub fn twice(&self) -> usize {
-        let confirmed = self.confirmed();
-        confirmed.len() - confirmed.iter().map(|row| row.number).collect::<BTreeSet<_>>().len()
+    pub fn twice(&self) -> u64 {
+        self.book.twice.load(Ordering::Relaxed)
     }
 }
 
@@ -139,8 +140,9 @@ impl Book {
                 "insert into orders select coalesce(max(n), 0) + 1, {tag} from orders on conflict do nothing returning n"
             ))?;
             if let Some(number) = self.outcome(&mut session, way, &name)?.first() {
-                let mut confirmed = self.confirmed.lock().unwrap();
-                confirmed.push(Confirmed { number: number.parse().unwrap(), tag, way, sent, at: Instant::now() });
+                let (number, mut confirmed) = (number.parse().unwrap(), self.confirmed.lock().unwrap());
+                confirmed.push(Confirmed { number, tag, way, sent, at: Instant::now() });
+                self.twice.fetch_add((!self.numbers.lock().unwrap().insert(number)).into(), Ordering::Relaxed);
             }
             sleep(pause);
         }
