@@ -3,6 +3,9 @@
 # Not here: what is done to them (stories.sh, chaos.sh).
 
 declare -A number=([alpha]=1 [beta]=2) other=([alpha]=beta [beta]=alpha) card=([lan]=0 [replication]=1) pid
+# A KVM without the processor's help (PVM) opens, and boots only kernels that were built for it.
+accelerators=(-accel tcg,tb-size=256)
+if grep -qwE 'vmx|svm' /proc/cpuinfo; then accelerators=(-accel kvm "${accelerators[@]}"); fi
 
 # Times are wide: an emulator on a busy machine stands still for seconds.
 write_files() { # DIRECTORY
@@ -86,7 +89,7 @@ power_on() { # NODE
         cards+=(-netdev "tap,id=net$net,ifname=$1$net,script=no,downscript=no"
             -device "virtio-net-pci,netdev=net$net,id=eth$net,mac=52:54:00:00:0$net:0$n,romfile=")
     done
-    (cd "$work" && exec nice qemu-system-x86_64 -accel kvm -accel tcg,tb-size=256 -smp 1 -m 384 -nodefaults -no-user-config -display none \
+    (cd "$work" && exec nice qemu-system-x86_64 "${accelerators[@]}" -smp 1 -m 384 -nodefaults -no-user-config -display none \
         -kernel "$built/vmlinuz" -initrd "$built/initrd" \
         -append "console=ttyS0,115200 quiet mitigations=off nowatchdog no_timer_check cryptomgr.notests node=$1 number=$n" \
         -drive "file=$1.system,format=raw,if=virtio,cache=unsafe" -drive "file=$1.data,format=raw,if=virtio,cache=unsafe" \
