@@ -34,7 +34,7 @@ mend() {
     done
     still=()
     boot "${off[@]}"
-    for node in alpha beta; do await "$node has room" on $node 'rm -f /full'; done
+    for node in alpha beta; do await "$node has room" on $node 'rm -f /full; sync -f /'; done
 }
 
 chaos() {

@@ -70,7 +70,7 @@ impl Verbs {
             Ok(finished) => format!("{verb} failed with {}{}", exit_words(finished.status), finished.output.said()),
             Err(error) => format!("{verb} failed: {error}"),
         };
-        Err(format!("{}: {}", self.word, clean(&why, 600)))
+        Err(format!("{}: {}", self.word, clean(why.trim_end_matches('.'), 600)))
     }
 
     pub(super) async fn switch(&self, verb: &str, turn: &Turn) -> Result<(), String> {

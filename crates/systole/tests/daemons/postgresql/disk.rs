@@ -64,6 +64,7 @@ impl Disk {
     pub fn fill(&self, member: &Member, full: bool) {
         let file = format!("{}/filler", self.place);
         let fill = format!("fallocate -l 2G {file}; cat /dev/zero >{file}.rest; true");
-        member.sh(&if full { fill } else { format!("rm -f {file} {file}.rest") });
+        // Synced, or the next power cut would bring the filler back.
+        member.sh(&if full { fill } else { format!("rm -f {file} {file}.rest; sync -f {}", self.place) });
     }
 }
