@@ -82,12 +82,16 @@ impl Cluster {
         let unreached = self.is_witness_lost() || *third == ThirdVoice::Node && node.is_none();
         // A voice may have heard it a little later than this node did, and then waits as much longer.
         let asked = peer.heard.silence.reaches(self.deadtime()).max(self.gone_since(peer).unwrap_or_default());
+        // A witness that was reached late has to be watched for a deadtime, and its refusal shows nothing before that.
+        let watched = match third {
+            ThirdVoice::Node => Some(asked),
+            _ => self.voices.contact.steady_since.map(|since| asked.max(since + self.deadtime())),
+        };
+        let over = |watched: Moment| self.clock.due(watched + self.patience() + self.settings.timing.witness_within());
         Err(match rule {
             Rule::Majority if unreached || !self.is_agreed_folder() => Doubt::NoVoice { silent, voice },
             Rule::Majority if node.is_some_and(|third| self.misses_too(third, peer)) => Doubt::AsksVoice,
-            Rule::Majority if self.clock.due(asked + self.patience() + self.settings.timing.witness_within()) => {
-                Doubt::HeardBy { silent, voice }
-            }
+            Rule::Majority if watched.is_some_and(over) => Doubt::HeardBy { silent, voice },
             Rule::Majority => Doubt::AsksVoice,
             _ => Doubt::BetweenRules { silent },
         })
