@@ -85,6 +85,10 @@ fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
     site.heals();
     serves_all(&site, site.writer());
     timed(&site, "server of the writer killed", killed);
+
+    // A server that is there and does not answer, as while it dies.
+    let asked = "rm /run/postgresql/.s.PGSQL.5432; /etc/ha.d/resource.d/postgresql-replica status 2>&1; true";
+    assert_eq!(site.at(1 - site.writer()).sh(asked), "stopped\n");
 }
 
 #[test]
