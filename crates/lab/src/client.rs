@@ -5,7 +5,7 @@ use crate::download::Download;
 use crate::namespace::{NETWORK, Namespace};
 use crate::prober::{LIMIT as PATIENCE, PERIOD, Prober};
 use crate::stop::Stop;
-use crate::switch::Switch;
+use crate::switch::{Card, Switch};
 use anyhow::Result;
 use std::net::IpAddr;
 use std::path::Path;
@@ -22,7 +22,7 @@ pub struct Client {
 impl Client {
     pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Client> {
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &directory.join("client.log"))?;
-        switch.connect(&namespace)?;
+        switch.connect(&namespace, &Card::new("eth0"))?;
         card_up(&namespace, address)?;
         Ok(Client { namespace })
     }

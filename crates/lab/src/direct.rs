@@ -3,7 +3,7 @@
 
 use crate::lab::Room;
 use crate::namespace::Namespace;
-use crate::switch::Port;
+use crate::switch::{Card, Port};
 use anyhow::{Context, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,11 +27,12 @@ struct State {
     pulled: bool,
 }
 
-/// One plug, and the address of the card that it is in.
+/// One plug, and the card that it is in with its address.
 #[derive(Debug, Clone)]
 pub struct DirectEnd {
     cable: Arc<DirectCable>,
     index: usize,
+    card: Card,
     address: String,
 }
 
@@ -46,7 +47,7 @@ impl DirectCable {
 
     /// The plug of that number, 0 or 1, for a card with this address and prefix length.
     pub fn end(self: &Arc<DirectCable>, index: usize, address: &str) -> DirectEnd {
-        DirectEnd { cable: Arc::clone(self), index, address: address.to_owned() }
+        DirectEnd { cable: Arc::clone(self), index, card: Card::new(CARD), address: address.to_owned() }
     }
 
     /// Out, or in again.
@@ -76,7 +77,7 @@ impl DirectEnd {
     /// The machine has power, and a card for it.
     pub(crate) fn plug_in(&self, machine: &Namespace) -> Result<()> {
         let mut state = self.cable.lock();
-        let port = self.cable.room.switch.connect_to(machine, CARD, self.cable.bridge)?;
+        let port = self.cable.room.switch.connect_to(machine, &self.card, self.cable.bridge)?;
         *state.ports.get_mut(self.index).context("a cable has the ends 0 and 1")? = Some(port);
         for words in
             [&["address", "add", &self.address, "broadcast", "+", "dev", CARD][..], &["link", "set", CARD, "up"]]

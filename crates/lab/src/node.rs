@@ -9,7 +9,7 @@ use crate::namespace::{MACHINE, Namespace};
 use crate::nullmodem::SerialEnd;
 use crate::process::{Finished, Process};
 use crate::stranger::Ear;
-use crate::switch::Port;
+use crate::switch::{Card, Port};
 use anyhow::{Context, Result, bail};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -39,6 +39,7 @@ pub struct Machine {
 pub struct Node {
     running: Option<Running>,
     machine: Machine,
+    card: Card,
     plugged: bool,
     watch: Vec<Arc<Holders>>,
     direct: Option<DirectEnd>,
@@ -54,7 +55,8 @@ struct Running {
 
 impl Node {
     pub(crate) fn new(room: Arc<Room>, machine: Machine) -> Result<Node> {
-        let node = Node { running: None, machine, plugged: true, watch: Vec::new(), direct: None, router: None, room };
+        let (card, watch) = (Card::new("eth0"), Vec::new());
+        let node = Node { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
         disk::format(&node.base(), node.name()).with_context(|| format!("no disk for {}", node.name()))?;
         Ok(node)
     }
@@ -132,7 +134,7 @@ impl Node {
         let arguments = [self.name(), &text(Some(&root)), &text(Some(&disk)), &program, &serial];
         let script = include_str!("node/init.sh");
         let namespace = Namespace::start(&self.room.stop, MACHINE, script, &arguments, &self.log("boot"))?;
-        let port = self.room.switch.connect(&namespace)?;
+        let port = self.room.switch.connect(&namespace, &self.card)?;
         if !self.plugged {
             self.room.switch.unplug(&port)?;
         }

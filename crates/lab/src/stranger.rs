@@ -5,7 +5,7 @@
 use crate::client::card_up;
 use crate::namespace::{NETWORK, Namespace};
 use crate::stop::Stop;
-use crate::switch::Switch;
+use crate::switch::{Card, Switch};
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -42,7 +42,7 @@ impl Stranger {
     pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Stranger> {
         let log = directory.join("stranger.log");
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &log)?;
-        switch.connect(&namespace)?;
+        switch.connect(&namespace, &Card::new("eth0"))?;
         card_up(&namespace, address)?;
         let socket = namespace.in_network(|| {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;

@@ -5,6 +5,7 @@ use crate::namespace::{NETWORK, Namespace};
 use crate::process::Finished;
 use crate::stop::Stop;
 use anyhow::Result;
+use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -36,6 +37,21 @@ impl Port {
     }
 }
 
+/// A network card. It keeps its hardware address over a power cut: with a new one, the neighbours would send to the old one for
+/// most of a minute.
+#[derive(Debug, Clone)]
+pub struct Card {
+    name: &'static str,
+    hardware: String,
+}
+
+impl Card {
+    pub fn new(name: &'static str) -> Card {
+        let [a, b, c, d, e, ..] = RandomState::new().hash_one(name).to_ne_bytes();
+        Card { name, hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
+    }
+}
+
 impl Switch {
     pub fn new(stop: &Stop, directory: &Path) -> Result<Switch> {
         let namespace = Namespace::start(stop, NETWORK, SCRIPT, &[], &directory.join("switch.log"))?;
@@ -46,16 +62,17 @@ impl Switch {
         self.namespace.pid()
     }
 
-    /// A new cable to `machine`, where it ends as `eth0`.
-    pub fn connect(&self, machine: &Namespace) -> Result<Port> {
-        self.connect_to(machine, "eth0", "br0")
+    /// A new cable to `machine`, where it ends in that card.
+    pub fn connect(&self, machine: &Namespace, card: &Card) -> Result<Port> {
+        self.connect_to(machine, card, "br0")
     }
 
-    /// The same under another name there, to another bridge.
-    pub fn connect_to(&self, machine: &Namespace, card: &str, bridge: &str) -> Result<Port> {
+    /// The same to another bridge.
+    pub fn connect_to(&self, machine: &Namespace, card: &Card, bridge: &str) -> Result<Port> {
         let name = format!("port{}", self.ports.fetch_add(1, Ordering::Relaxed));
         let machine = machine.pid().to_string();
-        self.ip(&["link", "add", &name, "type", "veth", "peer", "name", card, "netns", &machine])?;
+        let peer = ["peer", "name", card.name, "address", &card.hardware, "netns", &machine];
+        self.ip(&[&["link", "add", &name, "type", "veth"][..], &peer].concat())?;
         self.ip(&["link", "set", &name, "master", bridge, "up"])?;
         Ok(Port { name })
     }

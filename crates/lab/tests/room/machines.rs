@@ -53,7 +53,7 @@ fn steady(pair: &Pair, prober: &Prober, who: &str, count: usize) {
 }
 
 #[test]
-fn a_machine_has_its_own_name_disk_and_processes() {
+fn a_machine_has_its_own_name_disk_card_and_processes() {
     let (_turn, mut pair) = pair();
     let [first, second] = pair.both();
     assert_eq!(done(first, "uname -n").trim(), "nico.test.local");
@@ -71,11 +71,14 @@ fn a_machine_has_its_own_name_disk_and_processes() {
     });
     assert!(second.processes().unwrap().iter().all(|p| p.name != "sleep"));
 
+    let card = done(first, "cat /sys/class/net/eth0/address");
+    assert_ne!(done(second, "cat /sys/class/net/eth0/address"), card);
     pair.alpha.power_cut().unwrap();
     assert!(process.wait(LONG).unwrap().is_some(), "dead with its machine");
     pair.alpha.power_on().unwrap();
     let first = &pair.alpha;
     assert_eq!(done(first, "cat /var/lib/heartbeat/x").trim(), "kept");
+    assert_eq!(done(first, "cat /sys/class/net/eth0/address"), card);
     done(first, "test ! -e /run/x && test ! -e /tmp/x");
     assert_eq!(first.processes().unwrap().len(), 1);
 }
