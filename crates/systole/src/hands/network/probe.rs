@@ -10,6 +10,7 @@ use super::kernel;
 use super::wire::pace::Needed;
 use super::wire::{Mac, spell};
 use crate::hands::task::{Locked, Task};
+use crate::hands::tick;
 use questions::{Questions, TURNS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,8 +22,9 @@ use systole_core::Wire;
 
 /// A machine that has passed the test with decoys is not tested again for this long.
 const TRUSTED: Duration = Duration::from_secs(60);
-/// If a start follows a silent probe, it comes within this time, also on a busy machine.
-const VIGIL: Duration = Duration::from_secs(2);
+/// A start follows its silent probe within three ticks. By the clock, a stall would end the vigil just before the start that
+/// needs it most.
+const VIGIL: usize = 3;
 /// A living service answers or refuses within this fraction of a probe.
 const SOON: u32 = 6;
 
@@ -105,7 +107,9 @@ impl Probes {
     fn keep_vigil(&self, first: IpAddr, all: Vec<Questions>) {
         let vigils = self.vigils.clone();
         let end = Task::spawn(async move {
-            tokio::time::sleep(VIGIL).await;
+            for _ in 0..VIGIL {
+                tick::next().await;
+            }
             vigils.lock().remove(&first);
         });
         self.vigils.lock().insert(first, (all, end));

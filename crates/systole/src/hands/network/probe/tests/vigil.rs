@@ -70,8 +70,8 @@ fn second(groups: u8, heard: usize, network: &std::fs::File, asked: &Sender<()>,
     })
 }
 
-/// How many groups each of the two took. `first`: the first one takes first.
-fn taken(groups: u8, heard: usize, first: bool) -> [usize; 2] {
+/// How many groups each of the two took. `first`: the first one takes first. `stall`: it stands still before that.
+fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
     let (tell, told) = channel();
     in_private_network(move || async move {
         cable();
@@ -87,10 +87,14 @@ fn taken(groups: u8, heard: usize, first: bool) -> [usize; 2] {
         asked.recv().unwrap();
         let mut machine = Machine::new(groups, "left");
         machine.asks().await;
-        tokio::task::spawn_blocking(move || asked.recv().unwrap()).await.unwrap();
+        // It does not run while it waits for the other one, however long that takes on a busy machine.
+        tokio::task::yield_now().await;
+        asked.recv().unwrap();
+        std::thread::sleep(stall);
+        tokio::time::sleep(Duration::from_millis(10)).await;
         let before = if first { machine.takes().await } else { 0 };
         go.send(()).unwrap();
-        let theirs = tokio::task::spawn_blocking(move || later.join().unwrap()).await.unwrap();
+        let theirs = later.join().unwrap();
         let ours = if first { before } else { machine.takes().await };
         tell.send([ours, theirs]).unwrap();
     });
@@ -101,7 +105,13 @@ fn taken(groups: u8, heard: usize, first: bool) -> [usize; 2] {
 #[test]
 fn of_two_that_take_many_groups_each_is_taken_once() {
     for (groups, heard, first) in [(5, 1, true), (5, 2, false), (5, 2, true), (9, 1, false), (40, 1, true)] {
-        let [ours, theirs] = taken(groups, heard, first);
+        let [ours, theirs] = taken(groups, heard, first, Duration::ZERO);
         assert_eq!(ours + theirs, usize::from(groups), "{groups} {heard} {first}: {ours} and {theirs}");
     }
+}
+
+#[test]
+fn one_that_stood_still_before_its_start_has_not_stopped_listening() {
+    let [ours, theirs] = taken(5, 2, false, Duration::from_secs(4));
+    assert_eq!(ours + theirs, 5, "{ours} and {theirs}");
 }
