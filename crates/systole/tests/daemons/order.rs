@@ -148,6 +148,8 @@ fn asked(pair: &Pair, line: &str) -> usize {
 #[test]
 fn a_changed_line_changes_what_changed() {
     let mut pair = pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop old\n");
+    // A restart may take `initdead`. The address would expire before a busy machine has started the next daemon.
+    times(&pair, "2", "60");
     for member in [&pair.alpha, &pair.beta] {
         for name in ["shop", "old", "new"] {
             let script = format!(

@@ -40,7 +40,7 @@ pub async fn watch(addresses: Locked<Addresses>) {
     let mut events = events.map_err(|error| reporter.log(Level::Warn, format!("no events of routes: {error}"))).ok();
     let (mut routes, mut reported) = (Routes::default(), Vec::new());
     loop {
-        let lost = routes.check(&mut addresses.lock());
+        let lost = routes.check(&mut addresses.lock(), Instant::now());
         if lost != reported {
             reporter.send(Report::Listed(Source::Routes, lost.iter().cloned().map(Detail::Route).collect()));
             reported = lost;
@@ -61,7 +61,7 @@ pub async fn watch(addresses: Locked<Addresses>) {
 
 impl Routes {
     /// Gives all routes that are lost.
-    fn check(&mut self, addresses: &mut Addresses) -> Vec<LostRoute> {
+    fn check(&mut self, addresses: &mut Addresses, now: Instant) -> Vec<LostRoute> {
         self.check_default(&addresses.reporter);
         let held = held_subnets(addresses);
         let released = self.subnets.extract_if(.., |subnet, _| !held.contains_key(subnet));
@@ -76,7 +76,7 @@ impl Routes {
                         addresses.reporter.log(Level::Info, text);
                     }
                 }
-                Ok(_) => self.put_back(addresses, subnet, ip, &ips),
+                Ok(_) => self.put_back(addresses, subnet, ip, &ips, now),
             }
         }
         self.lost_default.iter().chain(self.subnets.values().flatten()).cloned().collect()
@@ -100,9 +100,9 @@ impl Routes {
     }
 
     /// Puts the route to a subnet back, or says once why that fails. `ip` is the first of the held `ips` there.
-    fn put_back(&mut self, addresses: &mut Addresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr]) {
+    fn put_back(&mut self, addresses: &mut Addresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr], now: Instant) {
         let (Subnet { index, first, prefix }, fight) = (subnet, Fight::Route(subnet));
-        if addresses.ledger.count(fight, Instant::now()) >= fight.limit().0 {
+        if addresses.ledger.count(fight, now) >= fight.limit().0 {
             return;
         }
         // A route that was never seen may be missing on purpose: by `noprefixroute`, or by a rule.
@@ -114,7 +114,7 @@ impl Routes {
             Ok(Added::Already) => Some("it is there, but a rule or another route goes before it".to_owned()),
             Err(why) => Some(why),
         };
-        addresses.ledger.record(fight, Instant::now());
+        addresses.ledger.record(fight, now);
         let route = spell_route(&format!("{first}/{prefix}"), Way::Neighbour { index });
         if why.is_none() {
             ips.iter().for_each(|ip| addresses.ledger.repaired((*ip).into()));

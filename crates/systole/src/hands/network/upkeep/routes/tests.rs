@@ -56,7 +56,8 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
         for word in ["10.9.0.7/24/left", "10.8.0.7/24/left"] {
             let ((network, mut reports), specs, mut routes) = (node(None), [spec(word)], Routes::default());
             network.take(&specs).await.unwrap();
-            let mut check = || routes.check(&mut network.addresses.lock());
+            let now = Instant::now();
+            let mut check = || routes.check(&mut network.addresses.lock(), now);
             let later = || network.addresses.lock().ledger = Ledger::default();
             let repairs = || network.addresses.lock().ledger.repairs[&specs[0].ip];
             let shown = || ip("route show dev left");
@@ -97,7 +98,8 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         ip("addr add 10.9.0.1/24 brd + dev left noprefixroute");
         let ((network, mut reports), specs, mut routes) = (node(None), [spec("10.9.0.7/24/left")], Routes::default());
         network.take(&specs).await.unwrap();
-        let mut check = || routes.check(&mut network.addresses.lock());
+        let now = Instant::now();
+        let mut check = || routes.check(&mut network.addresses.lock(), now);
         let later = || network.addresses.lock().ledger = Ledger::default();
         assert_eq!(check(), []);
         assert_eq!(ip("route show dev left"), "", "who adds an address so wants it so");
