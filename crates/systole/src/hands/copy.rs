@@ -43,8 +43,15 @@ impl Copies {
     pub fn of(group: &Group, configuration: &Configuration, reports: &UnboundedSender<Report>) -> Option<Copies> {
         let scripts: Vec<_> = Verbs::of(group, configuration).map(|verbs| (verbs, false)).collect();
         let (turn, reports, key) = (Turn::default(), reports.clone(), group.key.clone());
-        let course =
-            Course { group: group.id, key, scripts, steer: Steer::default(), turn, doubt: Arc::default(), reports };
+        let course = Course {
+            group: group.id,
+            key,
+            scripts,
+            steer: Steer::default(),
+            turn,
+            fit_failed: Arc::default(),
+            reports,
+        };
         (!course.scripts.is_empty()).then(|| Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
     }
 
@@ -80,9 +87,9 @@ impl Half {
     }
 
     /// Waits until the `fit` of a writer fails. That is the first sign of its death, and only its status can tell.
-    pub async fn doubted(&self) {
-        let doubt = Arc::clone(&self.copies.0.lock().course.doubt);
-        doubt.notified().await;
+    pub async fn fit_failed(&self) {
+        let failed = Arc::clone(&self.copies.0.lock().course.fit_failed);
+        failed.notified().await;
     }
 
     /// Whether it is the writer, by its start, its stop or its status.

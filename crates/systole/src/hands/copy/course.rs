@@ -32,7 +32,8 @@ pub(super) struct Course {
     pub(super) scripts: Vec<(Verbs, bool)>,
     pub(super) steer: Steer,
     pub(super) turn: Turn,
-    pub(super) doubt: Arc<Notify>,
+    /// Told when the `fit` of a writer fails.
+    pub(super) fit_failed: Arc<Notify>,
     pub(super) reports: UnboundedSender<Report>,
 }
 
@@ -87,7 +88,7 @@ impl Course {
                 fit = script.fit(false, &self.turn).await;
             }
             if *writes && fit.is_err() {
-                self.doubt.notify_waiters();
+                self.fit_failed.notify_waiters();
             }
             worst = worst.max(fit);
         }
