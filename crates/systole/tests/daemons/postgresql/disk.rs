@@ -11,6 +11,9 @@ use std::time::Instant;
 /// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
 const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
 
+/// What docs/postgresql.md asks for with the takeovers of an hour. Only blocks in use take memory, by `discard`.
+const SIZE: u64 = 6 << 30;
+
 /// A loop device. The kernel takes it away with its last user, however the test ends.
 pub struct Disk {
     device: File,
@@ -31,7 +34,7 @@ impl Disk {
     /// An empty one, which machines will mount at `place`.
     pub fn new(place: &'static str) -> Disk {
         let image = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
-        image.as_file().set_len(2 << 30).unwrap();
+        image.as_file().set_len(SIZE).unwrap();
         run(Command::new("mkfs.ext4").args(["-q", "-E", "lazy_itable_init=1,lazy_journal_init=1"]).arg(image.path()));
         let path = run(Command::new("losetup").args(["--find", "--show"]).arg(image.path()));
         let device = File::open(path.trim()).unwrap();
@@ -44,7 +47,7 @@ impl Disk {
         let (number, place) = (self.device.metadata().unwrap().rdev(), self.place);
         let (major, minor) = (rustix::fs::major(number), rustix::fs::minor(number));
         member.sh(&format!(
-            "mknod /dev/disk{minor} b {major} {minor} && mkdir -p {place} && mount -o noinit_itable /dev/disk{minor} {place}"
+            "mknod /dev/disk{minor} b {major} {minor} && mkdir -p {place} && mount -o noinit_itable,discard /dev/disk{minor} {place}"
         ));
     }
 
@@ -63,7 +66,7 @@ impl Disk {
     /// Leaves no block free, not even for root; or gives them back.
     pub fn fill(&self, member: &Member, full: bool) {
         let file = format!("{}/filler", self.place);
-        let fill = format!("fallocate -l 2G {file}; cat /dev/zero >{file}.rest; true");
+        let fill = format!("fallocate -l {SIZE} {file}; cat /dev/zero >{file}.rest; true");
         // Synced, or the next power cut would bring the filler back.
         member.sh(&if full { fill } else { format!("rm -f {file} {file}.rest; sync -f {}", self.place) });
     }

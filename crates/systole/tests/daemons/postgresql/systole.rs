@@ -42,8 +42,6 @@ fn install(site: &Site, machine: usize) {
         "pg_createcluster {version} main -- --no-sync && sync /var/lib -f && \
          echo 'host all postgres 192.168.1.100/32 trust' >>/etc/postgresql/{version}/main/pg_hba.conf && pg_ctlcluster {version} main start"
     ));
-    // As Patroni's. Each promotion leaves a segment within this range, and those of an hour would fill the disk.
-    write(&member.node, &format!("/etc/postgresql/{version}/main/conf.d/zz.conf"), "wal_keep_size = 128MB\n", 0o644);
 }
 
 /// The user ha lets root of both nodes in, as a person would be let in.
