@@ -10,6 +10,7 @@ mod early;
 mod failures;
 mod follow;
 mod guarded;
+mod handlers;
 mod leaving;
 mod leftover;
 mod maintenance;

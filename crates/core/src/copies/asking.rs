@@ -26,8 +26,11 @@ const NEVER: Moment = Moment(u64::MAX);
 impl Cluster {
     /// After the groups are settled.
     pub(crate) fn settle_copies(&mut self) {
-        if self.replicas().next().is_none() || !self.life.hands.up || self.clock.stalls.draining {
+        if self.replicas().next().is_none() || self.clock.stalls.draining {
             return;
+        }
+        if !self.life.hands.up {
+            return (0..self.groups.len()).for_each(|index| self.answer_handlers(index, false));
         }
         for index in 0..self.groups.len() {
             self.steer(index);

@@ -39,6 +39,11 @@ impl Replica {
         !self.handlers.is_empty()
     }
 
+    /// The questions of all handlers that wait, for the caller to answer.
+    pub(crate) fn take_handlers(&mut self) -> impl Iterator<Item = AskId> {
+        self.handlers.drain(..).map(|(id, _)| id)
+    }
+
     pub(super) fn is_alone(&self) -> bool {
         self.role() == Role::Alone
     }
@@ -146,7 +151,7 @@ impl Cluster {
         None
     }
 
-    fn answer_handlers(&mut self, index: usize, alone: bool) {
+    pub(super) fn answer_handlers(&mut self, index: usize, alone: bool) {
         if !self.groups[index].copy.as_ref().is_some_and(Replica::is_asked) {
             return;
         }

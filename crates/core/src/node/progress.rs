@@ -4,6 +4,7 @@
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
 use crate::command::Command::ShowStatus;
+use crate::copies::Replica;
 use crate::group::Order;
 use crate::group::safety::{self, Doubt};
 use crate::heartbeat::operator as heartbeat;
@@ -162,8 +163,9 @@ fn said(cluster: &Cluster, ask: &Pending) -> String {
 
 /// Nobody is left without an answer when the node ends.
 pub(crate) fn finish_all(cluster: &mut Cluster, why: &str) {
-    for ask in std::mem::take(&mut cluster.asks.pending) {
-        cluster.outbox.push(Output::Answer { id: ask.id, answer: Answer::Refused { why: why.to_owned() } });
+    let handlers = cluster.groups.iter_mut().filter_map(|group| group.copy.as_mut()).flat_map(Replica::take_handlers);
+    for id in cluster.asks.pending.drain(..).map(|ask| ask.id).chain(handlers) {
+        cluster.outbox.push(Output::Answer { id, answer: Answer::Refused { why: why.to_owned() } });
     }
 }
 
