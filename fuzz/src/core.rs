@@ -46,7 +46,7 @@ fn play(bytes: &mut Unstructured<'_>) -> Result<()> {
             life.take(input);
         }
     }
-    life.finish();
+    life.finish(keepalive_ms);
     Ok(())
 }
 
@@ -100,9 +100,12 @@ impl Life {
         self.take(Input::Tick);
     }
 
-    fn finish(mut self) {
+    fn finish(mut self, keepalive_ms: u64) {
         assert!(crate::written_len(&self.cluster) <= WRITTEN_MAX, "the node grows");
         if !self.watch.asked.is_empty() && !self.watch.ended {
+            // A question waits for as long as a start or a stop is under way. Ours end with hands, those of a peer with its silence.
+            self.take(Input::HandsDown);
+            self.run(BEATS_MAX * keepalive_ms);
             self.sleep(PATIENCE_MS);
             self.run(1_000);
             assert!(self.watch.asked.is_empty(), "without an answer: {:?}", self.watch.asked);

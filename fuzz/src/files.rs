@@ -36,7 +36,9 @@ fn check(files: &Sources) -> (Reading, Fixed) {
     let sound = reading.count(Severity::Error) == 0;
     assert_eq!((reading.configuration.is_some(), reading.authkeys.is_some()), (sound, sound));
     assert!(reading.diagnostics.len() <= FINDINGS_MAX, "{} findings", reading.diagnostics.len());
-    reading.diagnostics.iter().for_each(|found| place(files, found));
+    // Places are of the text as it is read: in UTF-8, and with the line ends that were meant.
+    let plain = files.plain();
+    reading.diagnostics.iter().for_each(|found| place(&plain, found));
     if let Some(configuration) = &reading.configuration {
         let json = serde_json::to_string(configuration).expect("a configuration is JSON");
         assert_eq!(serde_json::from_str::<Configuration>(&json).expect("and comes back"), *configuration);

@@ -75,6 +75,12 @@ impl Watch {
     }
 
     fn job(&mut self, job: Job) {
+        // A stop that is under way is given out once more when its addresses have to go first.
+        if let Some(stop) = self.jobs.get_mut(&job.group).filter(|stop| (stop.id, stop.kind) == (job.id, job.kind)) {
+            assert!(job.addresses_first && !stop.addresses_first, "{job:?} repeats {stop:?}");
+            *stop = job;
+            return;
+        }
         assert!(self.last_job < Some(job.id), "the number of a job comes twice: {job:?}");
         self.last_job = Some(job.id);
         if job.kind == JobKind::Announce {
