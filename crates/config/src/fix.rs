@@ -80,7 +80,8 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
             }
         }
         if !changed {
-            settled = true;
+            // With fewer lines, a CR within a remark can count as a line end, and the rest of the remark as a line.
+            settled = !reading.diagnostics.iter().any(|found| text::is_odd(std::slice::from_ref(found), found.file));
             break;
         }
     }

@@ -49,3 +49,9 @@ fn more_groups_than_a_beat_can_name_are_refused() {
     let refused = |count| said(count).iter().any(|d| d.code == "too-many-groups");
     assert!(refused(1025) && !refused(1024));
 }
+
+#[test]
+fn mending_makes_no_line_of_the_rest_of_a_remark() {
+    let once = fix(&with_haresources("# a\rremark\nnico.test.local 192.168.1.236\nopenldap::5"), &nico());
+    assert!(fix(&once.sources, &nico()).files.is_empty(), "{once:?}");
+}
