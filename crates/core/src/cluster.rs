@@ -159,6 +159,9 @@ impl Cluster {
         self.settle_restart();
         self.settle_halt();
         self.farewell();
+        if self.life.has_ended() {
+            return;
+        }
         self.ask_again();
         self.ask_daemon();
         self.speak();

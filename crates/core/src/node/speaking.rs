@@ -31,7 +31,7 @@ impl Cluster {
         if self.clock.stalls.draining {
             self.clock.ring();
         }
-        while !self.life.has_ended() && !self.clock.stalls.draining && self.has_to_speak() {
+        while !self.clock.stalls.draining && self.has_to_speak() {
             self.say_status();
         }
     }

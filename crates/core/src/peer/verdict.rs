@@ -186,7 +186,7 @@ impl Cluster {
 
     /// Asks the daemon of a suspected peer to speak. Its answer waits for no beat, and loss would have to hit many in a row.
     pub(crate) fn ask_daemon(&mut self) {
-        if self.life.has_ended() || self.clock.stalls.draining {
+        if self.clock.stalls.draining {
             return;
         }
         let due = self.judged().find(|peer| self.next_question(peer).is_some_and(|at| self.clock.due(at)));
