@@ -30,6 +30,7 @@ mod socket;
 mod state;
 mod text;
 mod time;
+mod timer;
 mod verdict;
 
 /// The version from `packaging/version.sh`, which packaging hands to the compiler.

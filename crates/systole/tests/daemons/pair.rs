@@ -27,6 +27,8 @@ pub struct Pair<M = Member> {
 pub struct Member {
     inner: systole_lab::Member,
     record: bool,
+    /// The value of `SYSTOLE_TEST_TIMERS` for its daemon.
+    timers: String,
 }
 
 /// Gives a type the fields and methods of its field `inner`.
@@ -115,6 +117,13 @@ impl Pair {
     /// Has daemons that are started from now on record, or not.
     pub fn record(&mut self, on: bool) {
         (self.alpha.record, self.beta.record) = (on, on);
+    }
+
+    /// Sets a fixed timer of the product (src/timer.rs) for the daemons that are started after this call.
+    pub fn set_timer(&mut self, name: &str, length: Duration) {
+        for member in self.both_mut() {
+            member.timers += &format!("{name}={},", length.as_millis());
+        }
     }
 
     /// Writes a file into /etc/ha.d of both machines.
@@ -208,14 +217,15 @@ impl Logs for Member {
 
 impl Member {
     pub fn new(node: Node) -> Member {
-        Member { inner: systole_lab::Member::new(node), record: false }
+        Member { inner: systole_lab::Member::new(node), record: false, timers: String::new() }
     }
 
     pub fn start(&mut self) {
         levels::give(&self.node);
-        let words: &[&str] = &["systoled", "--log", "human", "--record"];
-        let words = if self.record { words } else { &words[..3] };
-        self.launch(words).unwrap();
+        let timers = format!("SYSTOLE_TEST_TIMERS={}", self.timers);
+        let mut words = vec!["env", &timers, "systoled", "--log", "human"];
+        words.extend(self.record.then_some("--record"));
+        self.launch(&words).unwrap();
     }
 
     /// Stops the daemon in good order and waits for its end.

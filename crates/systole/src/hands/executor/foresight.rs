@@ -7,28 +7,29 @@ use super::runner::Runner;
 use crate::hands::agent::startable::Missing;
 use crate::hands::work::Report;
 use crate::protocol::Finding;
+use crate::timer::Timer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
 /// A machine that boots has other things to do.
-const FIRST: Duration = Duration::from_secs(20);
+const FIRST: Timer = Timer::new("preflight-first", Duration::from_secs(20));
 const PERIOD: Duration = Duration::from_secs(600);
 /// What could not be started is looked at again soon: somebody may be in the middle of a change, and who mends it wants to see it.
-const AGAIN: Duration = Duration::from_secs(15);
+const AGAIN: Timer = Timer::new("preflight-retry", Duration::from_secs(15));
 /// Between two services, so that many of them are no load.
 const APART: Duration = Duration::from_millis(200);
 
 /// Looks for ever.
 pub(super) async fn foresee(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
     let mut suspected = BTreeSet::new();
-    sleep(FIRST).await;
+    sleep(FIRST.get()).await;
     loop {
         for runner in &runners {
             runner.foresee(&shared, &mut suspected).await;
         }
-        sleep(if suspected.is_empty() { PERIOD } else { AGAIN }).await;
+        sleep(if suspected.is_empty() { PERIOD } else { AGAIN.get() }).await;
     }
 }
 
