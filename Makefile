@@ -8,11 +8,17 @@ SUDO = sudo --preserve-env
 AS_ROOT = --config 'target."cfg(unix)".runner = ["sudo", "--preserve-env"]'
 endif
 
+# Runs the tests of the target whose recipe it is in: its tier (xtask/tiers.txt), and those marked #[ignore = "make TARGET"].
+RUN_TESTS = packaging/rust.sh xtask test $@ $(SUDO)
+
+# Of a long-running target, only the tests with this in their name: make stalls ONLY=starved
+export ONLY =
+
 # What make demo tells the demo, for example: make demo ARGS=--keep
 ARGS =
 
 # The versions that count as released.
-RELEASED = 02177fe 9753fecf
+export RELEASED = 02177fe 9753fecf 2f61f0ea
 
 # How many random stops make stalls makes, and with how many pairs side by side.
 STALLS = 1000
@@ -43,7 +49,7 @@ export KEY =
 export PREFIX = /usr/local
 export DESTDIR =
 
-.PHONY: help demo test upgrade interop soak stalls chaos chaos-data test-drbd sim sim-mutants fuzz bless check format clippy tidy deny advisories bench bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
+.PHONY: help demo test test-full test-manual upgrade interop soak stalls chaos chaos-data test-drbd pictures sim sim-mutants fuzz fuzz-replay bless check format clippy doc shellcheck tidy deny advisories bench bench-lab bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
 help: ## this list
@@ -52,43 +58,45 @@ help: ## this list
 demo: setup-demo ## two nodes on this machine, real Apache, every failure of the tutorial
 	packaging/rust.sh run --locked --package systole $(AS_ROOT) -- demo $(ARGS)
 
-test: setup-test ## all tests, also those of the documentation; one alone: cargo test NAME
-	packaging/rust.sh xtask test $(SUDO)
+test: setup-test ## the quick tier: all pure and kernel tests, and one story with real daemons for each mechanism; one alone: cargo test NAME
+	$(RUN_TESTS)
 
-upgrade: setup-test setup-deb ## the released versions beside today's, and the change from each to today's: many sets of files, units that people changed
-	set -e; for commit in $(RELEASED); do \
-		program=$$(cargo xtask earlier $$commit systole); \
-		packaging/released-deb.sh $$commit $$program; \
-		programs="$$programs$${programs:+:}$$program"; \
-	done; \
-	SYSTOLE_RELEASED=$$programs cargo test --locked --package systole --test daemons --no-fail-fast $(AS_ROOT) -- \
-		upgrade:: --include-ignored --test-threads 1
+test-full: setup-test-full ## the full tier: all other stories, and pairs with each released version
+	$(RUN_TESTS)
+
+test-manual: setup-test-full ## types the French tutorial and the migration from Heartbeat on two machines with systemd
+	$(RUN_TESTS)
+
+upgrade: setup-test setup-deb ## pairs with each released version, and the upgrade of its package, also with units that people changed
+	$(RUN_TESTS)
+	set -e; for commit in $(RELEASED); do packaging/released-deb.sh $$commit $$(cargo xtask earlier $$commit systole); done
 	SYSTOLE_PROGRAM=$${CARGO_TARGET_DIR:-target}/debug/systole packaging/build-deb.sh $${CARGO_TARGET_DIR:-target}/upgrade
 	$(SUDO) packaging/test-upgrade.sh $${CARGO_TARGET_DIR:-target}/upgrade/systole.deb $(RELEASED:%=target/earlier/%.deb)
 
-interop: setup-test ## every scenario beside Debian's Heartbeat, with two, one and none of it; about an hour
-	cargo test --locked --package systole --test daemons --no-fail-fast $(AS_ROOT) -- \
-		interop:: --include-ignored --skip half_an_hour --test-threads 1
+interop: setup-test ## the scenarios beside Debian's Heartbeat that no tier has, with two, one and none of it; about an hour
+	$(RUN_TESTS)
 
 soak: setup-test ## one Heartbeat and one of ours for half an hour on a bad network, both ways round: an hour
-	cargo test --locked --package systole --test daemons --no-fail-fast $(AS_ROOT) -- \
-		interop::half_an_hour --include-ignored --test-threads 1
+	$(RUN_TESTS)
 
 stalls: setup-test ## daemons stopped at random 1,000 times, cores starved, beats filtered: nothing moves; two hours (STALLS=100 STARVED_FAST=60)
-	STALLS=$(STALLS) STALLS_PAIRS=$(STALLS_PAIRS) cargo test --locked --package systole --test daemons --no-fail-fast $(AS_ROOT) -- \
-		stalls:: wire:: --include-ignored --nocapture --test-threads 1
+	STALLS=$(STALLS) STALLS_PAIRS=$(STALLS_PAIRS) $(RUN_TESTS)
 
 chaos: setup-test ## random misfortunes of real machines for seven minutes: how long was there no page, and after what (CHAOS_MINUTES=60 CHAOS_SEED=7)
-	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) cargo test --locked --package systole --test daemons $(AS_ROOT) -- \
-		chaos:: --include-ignored --nocapture --test-threads 1
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
-chaos-data: setup-test ## the same misfortunes for PostgreSQL under Systole and under Patroni: is a confirmed row lost? (CHAOS_MINUTES=60)
-	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) cargo test --locked --package systole --test daemons $(AS_ROOT) -- \
-		postgresql::measured --include-ignored --nocapture
+chaos-data: setup-test-full ## the same misfortunes for PostgreSQL under Systole and under Patroni: is a confirmed row lost? (CHAOS_MINUTES=60)
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
 test-drbd: setup-drbd ## real DRBD in two QEMU guests: each story, then misfortunes (CHAOS_MINUTES=60)
 	cargo build --locked --profile deb --package systole
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
+
+pictures: setup-test-full ## screenshots of the status page in target/pictures; those that the manual shows go to docs/pictures
+	rm -rf target/pictures && mkdir -p target/pictures
+	SYSTOLE_PICTURES=$(CURDIR)/target/pictures $(RUN_TESTS)
+	rm -f docs/pictures/*
+	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
 
 sim: ## whole clusters from seeds with faults, judged by invariants; half an hour on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000
 	cargo run --locked --profile sim --package systole-sim -- kept
@@ -101,13 +109,16 @@ sim: ## whole clusters from seeds with faults, judged by invariants; half an hou
 fuzz: setup-fuzz ## arbitrary bytes for parsers, sockets and core, guided by coverage; a minute for each target
 	fuzz/run.sh $(FUZZ_SECONDS) $(FUZZ_TARGETS)
 
+fuzz-replay: ## builds the fuzz targets and gives each its kept inputs once
+	fuzz/replay.sh
+
 sim-mutants: ## the judge is judged: each deliberate mistake in the core must be found with the seeds of make sim
 	cargo xtask mutants --rules --seeds $(SIM_SEEDS) --seconds 600 --jobs 2
 
 bless: ## writes what the scenarios do now as what is expected of them; the diff is the review
 	SCENARIOS=bless cargo test --locked --package systole-sim --test scenarios
 
-check: format clippy tidy deny ## format, lints, house rules, licences
+check: format clippy doc shellcheck tidy deny ## format, lints, API documentation, shell scripts, house rules, licences
 
 format: ## layout of the code
 	cargo fmt --all --check
@@ -116,6 +127,12 @@ format: ## layout of the code
 clippy: ## lints, warnings are errors
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo clippy --locked --manifest-path fuzz/Cargo.toml --target-dir $${CARGO_TARGET_DIR:-target} --all-targets -- -D warnings
+
+doc: ## API documentation in target/doc, warnings are errors
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
+
+shellcheck: setup-shellcheck ## lints for shell scripts
+	packaging/shellcheck.sh
 
 tidy: ## house rules that no other tool checks
 	cargo xtask tidy
@@ -128,6 +145,9 @@ advisories: cargo-deny ## known holes in dependencies; fetches the database of a
 
 bench: ## figures of docs/benchmarks/pair.md
 	cargo bench --locked --workspace
+
+bench-lab: setup-test-full setup-failover ## times that are measured in the lab, on a quiet machine; one of them: ONLY=NAME
+	$(RUN_TESTS)
 
 bench-failover: setup-failover ## the same faults for Systole and three other products; FAILOVER=short for 15 minutes
 	cargo bench --locked --package systole --bench failover $(AS_ROOT) -- $(FAILOVER)
@@ -166,6 +186,9 @@ uninstall: ## what make install brought; the node hands over first, your files s
 
 setup-test:
 	packaging/setup-test.sh
+
+setup-test-full:
+	packaging/setup-test.sh test-full
 	packaging/moto.sh
 
 setup-%:

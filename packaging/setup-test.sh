@@ -1,14 +1,17 @@
 #!/bin/sh
-# Installs the Debian packages that the tests (no argument), the demo (`demo`), fuzzing (`fuzz`), the comparison with other
-# products (`failover`), a package (`deb`), a release (`release`) or its tests (`test-release`) need.
+# Installs the Debian packages that the quick tests (no argument), the full tier (`test-full`), the demo (`demo`), fuzzing (`fuzz`),
+# the comparison with other products (`failover`), a package (`deb`), a release (`release`), its tests (`test-release`) or the lints
+# for scripts (`shellcheck`) need.
 # Starts no service, now or at the next boot:
 # a policy-rc.d that says no stands while apt works, and whatever stood there before stands there again afterwards.
 set -eu
 
 packages="apache2 bash iproute2 util-linux"
+quick="curl dbus heartbeat nftables openssh-client openssh-server openssl resource-agents systemd"
 case "${1:-}" in
-'')
-    packages="$packages chromium chromium-driver curl dbus heartbeat nftables prometheus resource-agents systemd"
+'') packages="$packages $quick" ;;
+test-full)
+    packages="$packages $quick chromium chromium-driver prometheus"
     # Proxies before the page, and the font of a phone for its pictures.
     packages="$packages caddy fonts-roboto-unhinted nginx"
     # Services that sites bring, and what they are watched by.
@@ -16,9 +19,9 @@ case "${1:-}" in
     # Disks that fill up and forget, for PostgreSQL.
     packages="$packages e2fsprogs mount"
     # Fences, and a simulated board behind them.
-    packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
-    # Witnesses: a folder behind SSH, and what packaging/moto.sh needs.
-    packages="$packages openssh-client openssh-server python3-venv"
+    packages="$packages cluster-glue fence-agents ipmitool openipmi"
+    # For packaging/moto.sh.
+    packages="$packages python3-venv"
     ;;
 demo) packages="$packages nftables" ;;
 failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
@@ -27,8 +30,9 @@ fuzz) packages=g++ ;; # libFuzzer comes as C++
 deb) packages="ca-certificates dbus debhelper iproute2 systemd" ;;
 release) packages="apt-utils ca-certificates createrepo-c debhelper gpg gpg-agent rpm" ;;
 test-release) packages="iproute2 mmdebstrap" ;;
+shellcheck) packages=shellcheck ;;
 install) packages= ;; # what this script, without the rights for it, found missing
-*) echo "usage: $0 [demo | drbd | failover | fuzz | deb | release | test-release]" >&2; exit 2 ;;
+*) echo "usage: $0 [test-full | demo | drbd | failover | fuzz | deb | release | test-release | shellcheck]" >&2; exit 2 ;;
 esac
 
 here=$(dirname "$0")

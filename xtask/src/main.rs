@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 const USAGE: &str = "usage: cargo xtask tidy       the house rules that format and clippy cannot check
-       cargo xtask test       all tests, every test program at once; more words are put before each (sudo)
+       cargo xtask test       the tests of a make target, such as test or test-full; more words are put before each program (sudo)
        cargo xtask mutants    deliberate mistakes in the core, and which rule finds each
        cargo xtask same       does today's core decide as that of another commit? Recordings of it are played again
        cargo xtask earlier    a program as it was at another commit, built

@@ -1,242 +1,104 @@
-//! `cargo xtask test`: all test programs of the workspace side by side, most of them as soon as each is built. Most wait most of the
-//! time, and `cargo test` runs one after the other.
-//! Here: which there are, and what is printed. Not here: what is made of a test that failed (testing/again.rs), how many machines of
-//! the lab live at once (the lab's turn.rs).
+//! `cargo xtask test TARGET`: runs the tests of one make target, each exactly once.
+//!
+//! Test programs run side by side, most of them as soon as they are built, because tests with real daemons mostly wait and
+//! `cargo test` would run one program after the other.
+//! Not here: which test belongs to which tier (testing/tiers.rs), and how many lab machines run at once (the lab's turn.rs).
 
-mod again;
+mod build;
+mod outcome;
+mod program;
+mod tiers;
 
-use again::Found;
-use anyhow::{Context, Result, bail};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use crate::earlier;
+use anyhow::{Context, Result, bail, ensure};
+use outcome::Outcome;
+use program::{Launcher, Program};
+use std::path::Path;
+use std::process::ExitCode;
+use tiers::Tier;
 
-/// What runs real daemons is waited for by people and by clocks. What only computes gives way to it.
-const REAL: [&str; 2] = ["crates/systole", "crates/lab"];
-/// What takes longest is built first.
-const LONGEST: [&str; 2] = ["--test", "daemons"];
-/// The number of daemon tests that start at once. The lab admits as many as the processors bear, and tests that measure wait
-/// until the others are done.
-const UNDER_WAY: &str = "32";
-/// No test prints this line.
-const ENDED: &str = "\0ended";
+/// The make target whose tests need the programs of the released versions.
+const UPGRADE: &str = "upgrade";
 
-/// How a program ended, and which of its tests failed.
-#[derive(Debug, Default)]
-struct Ended {
-    passed: bool,
-    failed: Vec<Failure>,
-}
-
-/// A test that failed, and what it said.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Failure {
-    name: String,
-    words: String,
-}
-
-/// A test program that cargo has built.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Program {
-    path: PathBuf,
-    /// Of its crate.
-    directory: PathBuf,
-}
-
-/// Builds and runs them, each behind the words of `runner`, which may be `sudo`.
+/// Runs the tests of the make target in `words[0]`. The other words, such as `sudo`, are put before each test program.
 ///
 /// # Errors
-/// Something does not compile or start. A failed test is no error but a non-zero exit status.
-pub fn main(root: &Path, runner: &[String]) -> Result<ExitCode> {
-    let ended = std::thread::scope(|scope| {
-        let mut begun: Vec<(Program, _)> = Vec::new();
-        let mut begin = |program: Program| {
-            if begun.iter().all(|(known, _)| *known != program) {
-                let running = program.clone();
-                begun.push((program, scope.spawn(move || running.run(root, runner, &[]))));
-            }
-        };
-        // If one does not compile, the others are heard all the same.
-        let built = build(root, &LONGEST, &mut begin).and_then(|()| build(root, &[], &mut begin));
-        let ended: Vec<_> = begun.into_iter().map(|(program, thread)| (program, thread.join())).collect();
-        built.map(|()| ended)
-    })?;
-    if ended.is_empty() {
-        bail!("cargo has built no test program");
-    }
-    let mut found = Vec::new();
-    for (program, ended) in ended {
-        let named = || program.path.display().to_string();
-        let ended = ended.unwrap_or_else(|_| bail!("its thread ended")).with_context(named)?;
-        if !ended.passed {
-            let again = |names: &[String]| program.run(root, runner, names).with_context(named);
-            found.extend(again::judge(&program.name(root), program.is_real(root), ended, again)?);
-        }
-    }
-    print!("{}", again::summary(&found));
-    Ok(if found.iter().any(Found::is_red) { ExitCode::FAILURE } else { ExitCode::SUCCESS })
-}
-
-/// Builds the programs of those targets, or of all, and hands over each as soon as it is there; those with real processes at the end,
-/// because cargo builds what they start beside them.
-fn build(root: &Path, targets: &[&str], mut begin: impl FnMut(Program)) -> Result<()> {
-    // Compiling gives way to the tests that run meanwhile: they wait most of the time, and the lab would let in few of them beside it.
-    let mut command = Command::new("nice");
-    // Which says what it is doing.
-    command.args(["-n", "10"]).arg(root.join("packaging/rust.sh"));
-    // The whole workspace each time: for a part of it cargo would build libraries anew, with fewer features.
-    command
-        .args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"])
-        .args(targets);
-    let mut cargo = command.current_dir(root).stdout(Stdio::piped()).spawn().context("cargo does not start")?;
-    let mut real = Vec::new();
-    for line in BufReader::new(cargo.stdout.take().context("no output")?).lines() {
-        match program(&line?) {
-            Some(program) if program.is_real(root) => real.push(program),
-            computes => computes.into_iter().for_each(&mut begin),
-        }
-    }
-    let built = cargo.wait()?.success();
-    real.into_iter().for_each(&mut begin);
-    if !built {
-        bail!("the tests do not compile");
-    }
-    Ok(())
-}
-
-/// The test program that a line of cargo's messages tells of.
-fn program(line: &str) -> Option<Program> {
-    let text = |name: &str| {
-        let (_, rest) = line.split_once(&format!("\"{name}\":\""))?;
-        rest.split_once('"').map(|(text, _)| PathBuf::from(text))
+/// Something does not compile or start, or the tiers name a test that does not exist. A failed test is a non-zero exit status.
+pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
+    let Some((target, prefix)) = words.split_first() else { bail!("name a make target, such as test or test-full") };
+    let launcher = Launcher { prefix: prefix.to_vec(), environment: Vec::new() };
+    let outcome = match target.as_str() {
+        "test" => run_tier(root, &launcher, Tier::Quick)?.0,
+        "test-full" => run_full_tier(root, launcher)?,
+        UPGRADE => run_ignored(&build::all(root)?, &launcher.with(released_programs(root)?), &[UPGRADE])?,
+        _ => run_long_tests(&build::all(root)?, &launcher, target)?,
     };
-    // The target has a field "test" too, which says only that it has tests.
-    let (_, profile) = line.split_once("\"profile\":{")?;
-    let is_test = profile.split_once('}')?.0.contains("\"test\":true");
-    let directory = text("manifest_path")?.parent()?.to_owned();
-    is_test.then_some(Program { path: text("executable")?, directory })
+    ensure!(!outcome.is_empty(), "no test belongs to `make {target}`");
+    print!("{}", outcome.summary(target));
+    Ok(if outcome.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-impl Program {
-    /// As `crates/systole: daemons`.
-    fn name(&self, root: &Path) -> String {
-        let stem = self.path.file_stem().unwrap_or_default().to_string_lossy();
-        let crate_name = self.directory.strip_prefix(root).unwrap_or(&self.directory).display();
-        format!("{crate_name}: {}", stem.rsplit_once('-').map_or(&*stem, |(name, _)| name))
+/// Builds all test programs and runs the tests of `tier` in each. Returns the programs too.
+fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(Outcome, Vec<Program>)> {
+    let run = |program: &Program| -> Result<Outcome> {
+        let names = tier.select(&program.name, program.list()?.ordinary)?;
+        launcher.run_together(program, &names)
+    };
+    let finished = std::thread::scope(|scope| {
+        let mut running = Vec::new();
+        let built = build::each(root, |program| running.push((program.clone(), scope.spawn(move || run(&program)))));
+        let finished: Vec<_> = running.into_iter().map(|(program, thread)| (program, thread.join())).collect();
+        built.map(|()| finished)
+    })?;
+    let (mut outcome, mut programs) = (Outcome::default(), Vec::new());
+    for (program, result) in finished {
+        outcome.add(result.unwrap_or_else(|_| bail!("its thread panicked")).with_context(|| program.name.clone())?);
+        programs.push(program);
     }
-
-    /// Does it run real daemons?
-    fn is_real(&self, root: &Path) -> bool {
-        REAL.iter().any(|real| self.directory == root.join(real))
-    }
-
-    /// Runs all its tests, or those that are named, a few at a time.
-    fn run(&self, root: &Path, runner: &[String], named: &[String]) -> Result<Ended> {
-        let mut words: Vec<&str> = runner.iter().map(String::as_str).collect();
-        let real = self.is_real(root);
-        if !real {
-            words.extend(["nice", "-n", "10"]);
-        }
-        words.push(self.path.to_str().context("a path that is no text")?);
-        let (first, more) = words.split_first().context("no program")?;
-        let mut command = Command::new(first);
-        command
-            .args(more)
-            .current_dir(&self.directory)
-            .env("CARGO_MANIFEST_DIR", &self.directory)
-            .env("EVERY_SEED", "1");
-        if !named.is_empty() {
-            command.args(["--test-threads", "2", "--exact"]).args(named);
-        } else if real && std::env::var_os("RUST_TEST_THREADS").is_none() {
-            command.env("RUST_TEST_THREADS", UNDER_WAY);
-        }
-        let (passed, kept, failed) = attend(command)?;
-        // In one piece, whatever else is printed meanwhile.
-        print!("\n{}{kept}", self.name(root));
-        let failed = failed.into_iter().map(|name| Failure { words: words_of(&name, &kept), name }).collect();
-        Ok(Ended { passed, failed })
-    }
+    tiers::check_programs(&programs.iter().map(|program| program.name.as_str()).collect::<Vec<_>>())?;
+    Ok((outcome, programs))
 }
 
-/// Runs a test program to its end. A process that a failed test has left behind may keep the output open for ever, so the end of the
-/// program is marked there.
-fn attend(mut command: Command) -> Result<(bool, String, Vec<String>)> {
-    let (output, mut input) = std::io::pipe()?;
-    let mut child = command.stdin(Stdio::null()).stdout(input.try_clone()?).spawn()?;
-    let ended = std::thread::spawn(move || {
-        let status = child.wait();
-        writeln!(input, "\n{ENDED}").and(status)
+/// The released versions are built while the other tests run, and paired with today's afterwards.
+fn run_full_tier(root: &Path, launcher: Launcher) -> Result<Outcome> {
+    let launcher = launcher.with(("EVERY_SEED", "1".to_owned()));
+    let (tested, released) = std::thread::scope(|scope| {
+        let released = scope.spawn(|| released_programs(root));
+        (run_tier(root, &launcher, Tier::Full), released.join())
     });
-    let (kept, failed) = follow(output)?;
-    let Ok(status) = ended.join() else { bail!("the thread that waited for it ended") };
-    Ok((status?.success(), kept, failed))
+    let (mut outcome, programs) = tested?;
+    match released.unwrap_or_else(|_| bail!("the thread that builds them panicked")) {
+        Ok(released) => outcome.add(run_ignored(&programs, &launcher.with(released), &["test-full", UPGRADE])?),
+        Err(error) => outcome.fail("the released versions".to_owned(), format!("{error:#}")),
+    }
+    Ok(outcome)
 }
 
-/// What that test said as it failed.
-fn words_of(name: &str, kept: &str) -> String {
-    let said = kept.split_once(&format!("---- {name} stdout ----\n")).map_or("", |(_, rest)| rest);
-    let end = said.find("\n---- ").into_iter().chain(said.find("\nfailures:\n")).min();
-    said.get(..end.unwrap_or(said.len())).unwrap_or_default().trim().to_owned()
+/// Builds the commits in `RELEASED`, and returns the variable by which tests find their programs.
+fn released_programs(root: &Path) -> Result<(&'static str, String)> {
+    let commits = std::env::var("RELEASED").context("RELEASED names no commit; the Makefile sets it")?;
+    let programs = commits.split_whitespace().map(|commit| earlier::program(root, commit, "systole"));
+    let programs = std::env::join_paths(programs.collect::<Result<Vec<_>>>()?)?;
+    Ok(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()))
 }
 
-/// Prints each test as it ends, and gives the rest, which belongs together: how tests failed, and the sum; then the names of
-/// those that failed.
-fn follow(output: impl Read) -> Result<(String, Vec<String>)> {
-    let (mut kept, mut failed) = (String::new(), Vec::new());
-    for line in BufReader::new(output).split(b'\n') {
-        let line = line?;
-        let line = String::from_utf8_lossy(&line);
-        if line == ENDED {
-            break;
+/// Runs the tests that are marked `#[ignore = "make TARGET"]` for one of `targets`, side by side.
+fn run_ignored(programs: &[Program], launcher: &Launcher, targets: &[&str]) -> Result<Outcome> {
+    let mut outcome = Outcome::default();
+    for program in programs {
+        outcome.add(launcher.run_together(program, &program.ignored_for(targets)?)?);
+    }
+    Ok(outcome)
+}
+
+/// Runs the tests of a long-running target one at a time. They print figures and progress, so their output is shown as it comes.
+fn run_long_tests(programs: &[Program], launcher: &Launcher, target: &str) -> Result<Outcome> {
+    let filter = std::env::var("ONLY").unwrap_or_default();
+    let mut outcome = Outcome::default();
+    for program in programs {
+        for name in program.ignored_for(&[target])?.iter().filter(|name| name.contains(&filter)) {
+            outcome.add(launcher.run_alone(program, name)?);
         }
-        match line.strip_prefix("test ").filter(|rest| !rest.starts_with("result: ")) {
-            Some(rest) if rest.contains(" ... ignored") => {}
-            Some(rest) => {
-                println!("{line}");
-                failed.extend(rest.strip_suffix(" ... FAILED").map(str::to_owned));
-            }
-            None => kept.extend([&*line, "\n"]),
-        }
     }
-    Ok((kept, failed))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn test_programs_are_told_from_what_they_are_built_of() {
-        let line = |test: bool, executable: &str| {
-            format!(
-                "{{\"reason\":\"compiler-artifact\",\"manifest_path\":\"/w/crates/core/Cargo.toml\",\"target\":{{\"name\":\"c\",\
-                 \"test\":true}},\"profile\":{{\"opt_level\":\"0\",\"test\":{test}}},\"executable\":{executable}}}"
-            )
-        };
-        let built = program(&line(true, "\"/w/target/debug/deps/c-1f\""));
-        let expected = Program { path: "/w/target/debug/deps/c-1f".into(), directory: "/w/crates/core".into() };
-        assert_eq!(built.as_ref(), Some(&expected));
-        assert_eq!(expected.name(Path::new("/w")), "crates/core: c");
-        assert_eq!(program(&line(false, "\"/w/target/debug/c\"")), None);
-        assert_eq!(program(&line(true, "null")), None);
-        assert_eq!(program("{\"reason\":\"build-finished\",\"success\":true}"), None);
-    }
-
-    #[test]
-    fn a_process_that_was_left_behind_holds_nobody_up() {
-        let mut command = Command::new("sh");
-        // It writes until nobody reads any more.
-        command.args(["-c", "while sleep 1; do echo; done & echo 'failures:'; exit 1"]);
-        assert!(attend(command).is_ok_and(|(passed, kept, _)| !passed && kept.contains("failures:")));
-    }
-
-    #[test]
-    fn a_failed_test_keeps_its_words_together() {
-        let said = "\nrunning 2 tests\ntest a ... ok\ntest b ... FAILED\n\nfailures:\n\n---- b stdout ----\nwhy\n\ntest result: FAILED.\n";
-        let kept = "\nrunning 2 tests\n\nfailures:\n\n---- b stdout ----\nwhy\n\ntest result: FAILED.\n".to_owned();
-        assert_eq!(words_of("b", &kept), "why\n\ntest result: FAILED.");
-        assert_eq!(words_of("b", "---- b stdout ----\nwhy\n\n---- c stdout ----\nnot\n\nfailures:\n    b"), "why");
-        assert_eq!(words_of("c", "---- b stdout ----\nwhy\n"), "");
-        assert_eq!(follow(said.as_bytes()).ok(), Some((kept, vec!["b".to_owned()])));
-    }
+    Ok(outcome)
 }

@@ -43,7 +43,7 @@ fn upgrade(member: &mut Member, program: &str) {
 }
 
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn the_history_names_a_peer_whose_version_keeps_none() {
     let mut pair = pair("off", HARESOURCES);
     install(&pair.beta, &released()[0]);
@@ -55,7 +55,7 @@ fn the_history_names_a_peer_whose_version_keeps_none() {
 }
 
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn one_machine_after_the_other_is_upgraded_and_not_one_page_is_missed() {
     let _alone = Turn::alone();
     for released in released() {
@@ -111,20 +111,20 @@ fn live_together(alpha: &str, beta: &str) {
 }
 
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn a_released_version_owns_beside_todays() {
     released().iter().for_each(|released| live_together(released, TODAY));
 }
 
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn todays_version_owns_beside_a_released_one() {
     released().iter().for_each(|released| live_together(TODAY, released));
 }
 
 /// The released versions refuse that line, so it stands only on the node that was upgraded.
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn beside_a_released_version_no_witness_is_waited_for() {
     for released in released() {
         let mut pair = pair("off", HARESOURCES);
@@ -151,7 +151,7 @@ fn meant(member: &Member, program: &str) -> Option<u64> {
 
 /// Otherwise a node stays down after its upgrade, or a pair of two versions says that its files differ.
 #[test]
-#[ignore = "make upgrade builds the released version first"]
+#[ignore = "make upgrade"]
 fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     let pair = pair("on", HARESOURCES);
     let mut wrong = String::new();

@@ -5,6 +5,7 @@ mod arrows;
 mod circles;
 mod comments;
 mod docs;
+mod ignored;
 mod mutants;
 mod phrases;
 mod purity;
@@ -23,6 +24,7 @@ pub fn all(tree: &Tree) -> Vec<Finding> {
         circles::check,
         comments::check,
         docs::check,
+        ignored::check,
         mutants::check,
         phrases::check,
         purity::check,

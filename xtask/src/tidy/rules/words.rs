@@ -8,13 +8,9 @@ use crate::tidy::finding::Finding;
 use crate::tidy::source::{has_word, is_whole_word};
 use crate::tidy::tree::{File, Tree};
 
-/// Macros and attributes that mark unfinished code; looked for in code only.
-const IN_CODE: [(&str, &str); 4] = [
-    ("todo!", "write the code"),
-    ("unimplemented!", "write the code"),
-    ("dbg!", "remove it"),
-    ("#[ignore]", "state why it is ignored: #[ignore = \"reason\"]"),
-];
+/// Macros that mark unfinished code; looked for in code only.
+const IN_CODE: [(&str, &str); 3] =
+    [("todo!", "write the code"), ("unimplemented!", "write the code"), ("dbg!", "remove it")];
 const WHY_LEFTOVER: &str = "unfinished work that nobody is told of stays unfinished";
 const WHY_PATH: &str = "it exists on one machine only";
 

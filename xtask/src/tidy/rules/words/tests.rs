@@ -9,10 +9,10 @@ fn found(path: &str, text: &str) -> Vec<String> {
 
 #[test]
 fn leftovers_are_found_in_code_also_in_tests() {
-    for code in ["todo!()", "unimplemented!(\"x\")", "dbg!(x)", "#[ignore]"] {
+    for code in ["todo!()", "unimplemented!(\"x\")", "dbg!(x)"] {
         assert_eq!(found("a/tests.rs", &format!("//! x\n{code}\n")), ["a/tests.rs:2"], "{code}");
     }
-    assert_eq!(found("a.rs", "//! todo! dbg!\n#[ignore = \"needs a serial port\"]\nfn f() {}\n"), [""; 0]);
+    assert_eq!(found("a.rs", "//! todo! dbg!\nfn f() {}\n"), [""; 0]);
 }
 
 #[test]

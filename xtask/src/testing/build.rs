@@ -1,0 +1,102 @@
+//! Builds the test programs of the workspace with cargo.
+//! Not here: running them (program.rs).
+
+use super::program::Program;
+use anyhow::{Context, Result, ensure};
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+/// The tests with real daemons take longest and mostly wait, so they are built first and run while the others compile.
+const DAEMON_TESTS: [&str; 2] = ["--test", "daemons"];
+
+/// Builds all test programs.
+///
+/// # Errors
+/// As [`each`].
+pub fn all(root: &Path) -> Result<Vec<Program>> {
+    let mut programs = Vec::new();
+    each(root, |program| programs.push(program))?;
+    Ok(programs)
+}
+
+/// Builds all test programs, and passes each to `ready` as soon as it can run.
+///
+/// # Errors
+/// Cargo does not start, or something does not compile.
+pub fn each(root: &Path, mut ready: impl FnMut(Program)) -> Result<()> {
+    let mut known = Vec::new();
+    let mut once = |program: Program| {
+        if !known.contains(&program.path) {
+            known.push(program.path.clone());
+            ready(program);
+        }
+    };
+    build(root, &DAEMON_TESTS, &mut once)?;
+    build(root, &[], &mut once)
+}
+
+fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(Program)) -> Result<()> {
+    // The lab admits tests while the processors have time, and does not count work of a lower priority.
+    let mut command = Command::new("nice");
+    command.args(["-n", "10"]).arg(root.join("packaging/rust.sh"));
+    // Always the whole workspace: for a part of it cargo would build the libraries again, with fewer features.
+    command.args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
+    command.args(targets).current_dir(root).stdout(Stdio::piped());
+    let mut cargo = command.spawn().context("cargo does not start")?;
+    // These start executables that cargo may still be linking.
+    let mut with_processes = Vec::new();
+    for line in BufReader::new(cargo.stdout.take().context("no output")?).lines() {
+        match test_program(root, &line?) {
+            Some(program) if program.starts_processes() => with_processes.push(program),
+            Some(program) => ready(program),
+            None => {}
+        }
+    }
+    ensure!(cargo.wait()?.success(), "the tests do not compile");
+    with_processes.into_iter().for_each(ready);
+    Ok(())
+}
+
+/// The test program that a line of cargo's JSON messages announces, if it does.
+fn test_program(root: &Path, line: &str) -> Option<Program> {
+    let after = |key: &str| Some(line.split_once(key)?.1.split_once('"')?.0);
+    // The target has a field "test" too, which only says that it has tests.
+    let (_, profile) = line.split_once("\"profile\":{")?;
+    if !profile.split_once('}')?.0.contains("\"test\":true") {
+        return None;
+    }
+    let directory = Path::new(after("\"manifest_path\":\"")?).parent()?.to_owned();
+    let kind = after("\"kind\":[\"")?;
+    let target = if kind == "test" { after("\"name\":\"")? } else { kind };
+    let name = format!("{} {target}", directory.strip_prefix(root).unwrap_or(&directory).display());
+    Some(Program { name, path: PathBuf::from(after("\"executable\":\"")?), directory })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn artifact(kind: &str, test: bool, executable: &str) -> Option<Program> {
+        let line = format!(
+            "{{\"reason\":\"compiler-artifact\",\"manifest_path\":\"/w/crates/core/Cargo.toml\",\"target\":{{\"kind\":[\"{kind}\"],\
+             \"name\":\"c\",\"test\":true}},\"profile\":{{\"opt_level\":\"0\",\"test\":{test}}},\"executable\":{executable}}}"
+        );
+        test_program(Path::new("/w"), &line)
+    }
+
+    #[test]
+    fn a_test_program_is_named_by_its_crate_and_target() {
+        let expected =
+            Program { name: "crates/core lib".into(), path: "/w/t/c-1f".into(), directory: "/w/crates/core".into() };
+        assert_eq!(artifact("lib", true, "\"/w/t/c-1f\""), Some(expected));
+        assert_eq!(artifact("test", true, "\"/w/t/c-2e\"").map(|program| program.name), Some("crates/core c".into()));
+    }
+
+    #[test]
+    fn other_messages_announce_no_test_program() {
+        assert_eq!(artifact("bin", false, "\"/w/t/c\""), None);
+        assert_eq!(artifact("lib", true, "null"), None);
+        assert_eq!(test_program(Path::new("/w"), "{\"reason\":\"build-finished\",\"success\":true}"), None);
+    }
+}
