@@ -21,6 +21,7 @@ mod halfway;
 mod hostile;
 mod install;
 mod interop;
+mod json;
 mod levels;
 mod media;
 mod moves;

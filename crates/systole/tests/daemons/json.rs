@@ -1,0 +1,109 @@
+//! Compatibility of the JSON outputs: each scenario collects outputs of the program, and compares their keys and types with
+//! those that the released versions printed. docs/develop/formats.md says how to record them.
+//! Not here: the values in those outputs.
+
+mod cluster;
+mod daemon;
+mod offline;
+mod shape;
+mod store;
+
+use serde_json::Value;
+use shape::{Sample, Shape};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use store::Store;
+
+/// Names a program that the scenarios run instead of this build, to record the shapes that its version lacks.
+const RECORD: &str = "SYSTOLE_RECORD_JSON";
+const THIS_BUILD: &str = env!("CARGO_BIN_EXE_systole");
+/// Each has one test. The list shows whether a test still reads every recorded file.
+const SCENARIOS: [&str; 10] =
+    ["check", "decode", "plan", "rehearse", "pair", "services", "network", "partition", "replica", "fence"];
+
+fn program() -> PathBuf {
+    std::env::var_os(RECORD).map_or_else(|| THIS_BUILD.into(), PathBuf::from)
+}
+
+fn store() -> Store {
+    Store::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/daemons/json/shapes"))
+}
+
+/// Runs a program on this machine and returns its standard output, which must not be empty.
+#[track_caller]
+fn stdout(program: &Path, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output().unwrap();
+    assert!(!output.stdout.is_empty(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[track_caller]
+fn parse(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("invalid JSON ({error}): {text}"))
+}
+
+/// The samples that one scenario has collected, by the name of the output. That name begins with the command.
+struct Outputs {
+    scenario: &'static str,
+    samples: BTreeMap<&'static str, Vec<Sample>>,
+}
+
+impl Outputs {
+    fn new(scenario: &'static str) -> Outputs {
+        assert!(SCENARIOS.contains(&scenario), "add {scenario} to SCENARIOS");
+        Outputs { scenario, samples: BTreeMap::new() }
+    }
+
+    fn add(&mut self, output: &'static str, value: Value) {
+        self.add_part(output, "", value);
+    }
+
+    /// Adds only what lies at or below the path `part`, for a state in which the rest depends on timing.
+    fn add_part(&mut self, output: &'static str, part: &'static str, value: Value) {
+        self.samples.entry(output).or_default().push(Sample { value, part });
+    }
+
+    /// Fails unless the samples have every key and type that was recorded for this scenario.
+    #[track_caller]
+    fn verify(self) {
+        let shapes = self.samples.iter().map(|(output, samples)| (*output, Shape::of(samples))).collect();
+        if std::env::var_os(RECORD).is_some() {
+            let version = stdout(&program(), &["--version"]);
+            store().record(version.split_whitespace().nth(1).unwrap(), self.scenario, &shapes);
+        }
+        let breaks = store().breaks(self.scenario, &shapes);
+        assert!(breaks.is_empty(), "incompatible JSON output (see docs/develop/formats.md):\n{}", breaks.join("\n"));
+    }
+}
+
+/// Collects the commands whose help mentions JSON, from the output of `systole definitions`. A subcommand is `parent-child`.
+fn json_commands(parent: &Value, prefix: &str, found: &mut BTreeSet<String>) {
+    for command in parent["commands"].as_array().unwrap() {
+        let name = format!("{prefix}{}", command["name"].as_str().unwrap());
+        if format!("{}{}", command["about"], command["arguments"]).to_lowercase().contains("json") {
+            found.insert(name.clone());
+        }
+        json_commands(command, &format!("{name}-"), found);
+    }
+}
+
+#[test]
+fn every_command_that_offers_json_has_a_recorded_shape() {
+    let definitions = parse(&stdout(THIS_BUILD.as_ref(), &["definitions"]));
+    // The second program, systoled, is `systole daemon`.
+    let mut commands = BTreeSet::new();
+    json_commands(&definitions["commands"][0], "", &mut commands);
+    for known in ["status", "check", "decode", "daemon"] {
+        assert!(commands.contains(known), "the search for JSON options misses {known}: {commands:?}");
+    }
+    let files = store().files();
+    commands.retain(|name| !files.iter().any(|file| format!("{}-", file.output).starts_with(&format!("{name}-"))));
+    assert!(commands.is_empty(), "add the JSON output of {commands:?} to a scenario, and record it");
+}
+
+#[test]
+fn every_recorded_shape_belongs_to_a_scenario() {
+    let recorded: BTreeSet<String> = store().files().into_iter().map(|file| file.scenario).collect();
+    assert_eq!(recorded, SCENARIOS.map(String::from).into());
+}

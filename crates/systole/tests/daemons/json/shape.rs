@@ -1,0 +1,141 @@
+//! The shape of a JSON output: its key paths with their types, its text form, and what counts as an incompatible change.
+//! Not here: the files (store.rs).
+
+mod tests;
+
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// Objects whose keys are user data.
+const MAPS: [&str; 1] = ["names"];
+/// In a log line, the object whose keys depend on its tag. The tag has the same name.
+const TAGGED: &str = "event";
+const NULL: &str = "null";
+/// The type of a key that some objects lack. It makes `null` and a missing key two different things.
+const ABSENT: &str = "absent";
+const TYPES: [&str; 8] = ["object", "array", "string", "integer", "float", "boolean", NULL, ABSENT];
+
+pub struct Sample {
+    pub value: Value,
+    /// Only this path and those below it count. The empty path is the whole value.
+    pub part: &'static str,
+}
+
+/// Types by key path. In a path, `[]` is any element, `[0]` a position in a tuple, `*` any key of a map, and `(tag)` a variant.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Shape(BTreeMap<String, BTreeSet<&'static str>>);
+
+/// Lists a value and everything in it, each with its path.
+pub fn flatten(value: &Value) -> Vec<(String, &Value)> {
+    let mut all = vec![(String::new(), value)];
+    let mut next = 0;
+    while let Some((path, value)) = all.get(next) {
+        let children = children(path, value);
+        all.extend(children);
+        next += 1;
+    }
+    all
+}
+
+fn children<'a>(path: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
+    match value {
+        Value::Object(map) if MAPS.contains(&path) => map.values().map(|child| (format!("{path}.*"), child)).collect(),
+        Value::Object(map) => map.iter().map(|(key, child)| (key_prefix(path, value) + key, child)).collect(),
+        // In every output, an array directly inside an array is a tuple.
+        Value::Array(items) if path.ends_with("[]") => {
+            items.iter().enumerate().map(|(index, child)| (format!("{path}[{index}]"), child)).collect()
+        }
+        Value::Array(items) => items.iter().map(|child| (format!("{path}[]"), child)).collect(),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns what the paths of an object's keys begin with.
+fn key_prefix(path: &str, object: &Value) -> String {
+    match object[TAGGED].as_str() {
+        Some(tag) if path == TAGGED => format!("{path}({tag})."),
+        _ if path.is_empty() => String::new(),
+        _ => format!("{path}."),
+    }
+}
+
+fn type_of(value: &Value) -> &'static str {
+    match value {
+        Value::Object(_) => "object",
+        Value::Array(_) => "array",
+        Value::String(_) => "string",
+        Value::Number(number) if number.is_f64() => "float",
+        Value::Number(_) => "integer",
+        Value::Bool(_) => "boolean",
+        Value::Null => NULL,
+    }
+}
+
+fn join(types: &BTreeSet<&str>) -> String {
+    TYPES.into_iter().filter(|name| types.contains(name)).collect::<Vec<_>>().join(" | ")
+}
+
+impl Sample {
+    fn covers(&self, path: &str) -> bool {
+        let below = |rest: &str| self.part.is_empty() || rest.is_empty() || rest.starts_with(['.', '[', '(']);
+        !path.is_empty() && path.strip_prefix(self.part).is_some_and(below)
+    }
+}
+
+impl Shape {
+    pub fn of(samples: &[Sample]) -> Shape {
+        let mut shape: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+        let mut objects = Vec::new();
+        for sample in samples {
+            for (path, value) in flatten(&sample.value) {
+                objects.extend(value.as_object().map(|object| (sample, key_prefix(&path, value), object)));
+                if sample.covers(&path) {
+                    shape.entry(path).or_default().insert(type_of(value));
+                }
+            }
+        }
+        for (sample, prefix, object) in objects {
+            let lacks = |key: &str| !key.contains(['.', '[', '*']) && !object.contains_key(key);
+            for (path, types) in &mut shape {
+                if sample.covers(path) && path.strip_prefix(&prefix).is_some_and(lacks) {
+                    types.insert(ABSENT);
+                }
+            }
+        }
+        Shape(shape)
+    }
+
+    /// Reads the text form. Panics on a malformed line, so that a damaged file cannot weaken the check.
+    pub fn parse(text: &str) -> Shape {
+        let line = |line: &str| {
+            let (path, types) = line.split_once(": ").unwrap_or_else(|| panic!("expected `path: types`: {line}"));
+            let known = |name| TYPES.into_iter().find(|known| *known == name);
+            let types = types.split(" | ").map(|name| known(name).unwrap_or_else(|| panic!("unknown type: {line}")));
+            (path.to_owned(), types.collect())
+        };
+        assert!(!text.is_empty(), "the shape is empty");
+        Shape(text.lines().map(line).collect())
+    }
+
+    /// Describes each path at which `current` breaks a reader of this shape.
+    ///
+    /// A key may cease to be null or absent. If it was only ever seen as null, its type is unknown, and it only has to exist.
+    pub fn breaks(&self, current: &Shape) -> Vec<String> {
+        let compare = |(path, recorded): (&String, &BTreeSet<&'static str>)| {
+            let Some(found) = current.0.get(path) else { return Some(format!("{path} is missing")) };
+            let is_value = |name: &&&str| ![NULL, ABSENT].contains(*name);
+            let untyped = !recorded.iter().any(|name| is_value(&name));
+            let lost = recorded.difference(found).any(|name| is_value(&name));
+            let gained = found.difference(recorded).any(|name| !(untyped && is_value(&name)));
+            (lost || gained).then(|| format!("{path} was `{}` and is `{}`", join(recorded), join(found)))
+        };
+        self.0.iter().filter_map(compare).collect()
+    }
+}
+
+impl fmt::Display for Shape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(path, types)| writeln!(f, "{path}: {}", join(types)))
+    }
+}
