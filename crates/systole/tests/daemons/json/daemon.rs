@@ -51,7 +51,7 @@ fn a_pair_from_its_start_to_a_failover() {
     cluster.add("status-no-daemon", cluster.poll(&cluster.pair.alpha, "status", "exit=3"));
 
     start(&mut cluster.pair.alpha);
-    let known = "level !level_detail.now pings[].alive=true !media[].open=false";
+    let known = "level !level_detail.now pings[].last_answer_ms !media[].open=false";
     cluster.sample(
         Alpha,
         "status",
@@ -134,7 +134,7 @@ fn link_failures_a_peer_that_differs_and_a_refused_failover() {
     let mut cluster = Cluster::new("network", &ha_cf, SHOP);
     start_both(&mut cluster);
     reach(&cluster, Alpha, &format!("{JOINED} {RUNNING}"));
-    cluster.sample_parts(Alpha, "status", &["pings"], "pings[].alive=true");
+    cluster.sample_parts(Alpha, "status", &["pings"], "pings[].last_answer_ms");
 
     cluster.pair.cable.cut();
     cluster.sample_parts(Alpha, "status", &["level_detail", "media"], "level_detail.now.without[] media[].proven");
