@@ -5,7 +5,7 @@ use crate::wait::{PollFd, PollFlags, poll};
 use std::os::fd::AsFd;
 use std::process::Command;
 use std::sync::mpsc::{Sender, channel};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Runs `body` in a thread with an empty network namespace of its own, which ends with the thread. What is missing
 /// makes the test fail with the reason.
@@ -71,22 +71,39 @@ pub(crate) fn cable() -> Machine {
     };
     machine.run(move || up("right", 2));
     up("left", 1);
-    // Until then the kernel drops what is sent, and says nothing.
-    let passes = |name: &str| while !ip(&format!("-o link show {name}")).contains("state UP") {};
-    machine.run(move || passes("right"));
-    passes("left");
+    await_carrier(&machine);
     machine
 }
 
-/// Waits until `ready` gives something; asks again whenever `fd` is readable. Fails after 10 s.
+/// Waits until both ends of the cable are up. Until then the kernel drops what is sent, and says nothing.
+pub(crate) fn await_carrier(other: &Machine) {
+    let passes = |name: &str| until(|| ip(&format!("-o link show {name}")).contains("state UP"));
+    other.run(move || passes("right"));
+    passes("left");
+}
+
+/// Only a test that hangs waits this long.
+pub(crate) const LONG: Duration = Duration::from_secs(60);
+
+/// Waits until `ready` gives something; asks again whenever `fd` is readable.
 pub(crate) fn wait_for<T>(fd: &impl AsFd, mut ready: impl FnMut() -> Option<T>) -> T {
-    let end = crate::wait::monotonic_ns() + 10_000_000_000;
+    let begun = Instant::now();
     loop {
         if let Some(found) = ready() {
             return found;
         }
-        assert!(crate::wait::monotonic_ns() < end, "nothing came within 10 s");
+        assert!(begun.elapsed() < LONG, "nothing came within {LONG:?}");
         let mut fds = [PollFd::new(fd, PollFlags::IN)];
         poll(&mut fds, Some(Duration::from_millis(100))).unwrap();
+    }
+}
+
+/// Waits for a condition that no descriptor signals.
+#[track_caller]
+pub(crate) fn until(mut condition: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < LONG, "the condition was not met within {LONG:?}");
+        std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -2,8 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::testing::{cable, in_private_network, ip, wait_for};
-use std::thread::yield_now;
+use crate::testing::{await_carrier, cable, in_private_network, ip, wait_for};
 
 const THERE: Ipv4Addr = Ipv4Addr::new(10, 9, 0, 2);
 const ID: u16 = 0x1234;
@@ -89,15 +88,14 @@ fn a_host_that_cannot_be_reached_is_an_error_and_the_socket_lives() {
         let mut echo = Echo::open(ID).unwrap();
         let error = echo.send(THERE, 1, b"nowhere").unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::ENETUNREACH));
-        let _right = cable();
+        let right = cable();
         assert!(echo.send(THERE, 2, b"there").unwrap());
         assert_eq!(next(&mut echo).1, 2);
         ip("link set left down");
         assert!(echo.send(THERE, 3, b"nowhere").is_err());
         ip("link set left up");
-        while echo.send(THERE, 4, b"again").is_err() {
-            yield_now();
-        }
+        await_carrier(&right);
+        assert!(echo.send(THERE, 4, b"again").unwrap());
         assert_eq!(next(&mut echo).1, 4);
     });
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::testing::{cable, in_private_network, ip, wait_for};
+use crate::testing::{cable, in_private_network, ip, until, wait_for};
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::time::Duration;
@@ -179,7 +179,8 @@ fn the_watch_sees_cable_addresses_and_the_end_of_an_interface() {
         std::thread::sleep(Duration::from_millis(20));
         netlink.refresh_addresses(&[v4(left, 50)], 60).remove(0).unwrap();
         netlink.add_addresses(&[v4(left, 51)], None).remove(0).unwrap();
-        let news = until(&|e| matches!(e, KernelEvent::AddressAdded(_)));
+        // The link-local IPv6 address appears whenever its duplicate detection ends.
+        let news = until(&|e| matches!(e, KernelEvent::AddressAdded(a) if a.ip.is_ipv4()));
         assert!(matches!(news, KernelEvent::AddressAdded(a) if a.ip == v4(left, 51).ip), "a lifetime is no news");
         ip("addr del 10.9.0.50/24 dev left");
         until(&|e| matches!(e, KernelEvent::AddressGone(a) if a.index == left && a.ip == v4(left, 50).ip));
@@ -238,21 +239,21 @@ fn an_address_with_a_lifetime_goes_by_itself_and_stays_while_it_is_refreshed() {
         let (lost, lost6) = (v4(left, 61), Address { ip: "fd09::61".parse().unwrap(), prefix: 64, ..v4(left, 61) });
         let lost6 = Address { label: None, broadcast: None, ..lost6 };
         for result in netlink.add_addresses(&[kept.clone(), lost.clone(), lost6.clone()], Some(1)) {
-            result.unwrap();
+            assert_eq!(result.unwrap(), Added::New);
         }
         let there = |netlink: &mut Netlink, ip| netlink.addresses().unwrap().into_iter().find(|on| on.ip == ip);
-        for address in [&kept, &lost, &lost6] {
-            assert!(there(&mut netlink, address.ip).is_some(), "{address:?}");
-        }
-        // Until the two others are gone, which the kernel alone decides.
-        while there(&mut netlink, lost.ip).is_some() || there(&mut netlink, lost6.ip).is_some() {
-            netlink.refresh_addresses(std::slice::from_ref(&kept), 1).remove(0).unwrap();
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
+        netlink.refresh_addresses(std::slice::from_ref(&kept), 600).remove(0).unwrap();
+        until(|| there(&mut netlink, lost.ip).is_none() && there(&mut netlink, lost6.ip).is_none());
         let found = there(&mut netlink, kept.ip).unwrap();
         assert_eq!((found.label.as_deref(), found.broadcast), (Some("left:0"), kept.broadcast));
-        netlink.refresh_addresses(std::slice::from_ref(&lost), 1).remove(0).unwrap();
-        assert!(there(&mut netlink, lost.ip).is_some(), "one that is gone comes back");
+        assert!(matches!(found.valid_s, Some(2..=600)), "{found:?}");
+        for result in netlink.refresh_addresses(&[lost.clone(), lost6.clone()], 600) {
+            result.unwrap();
+        }
+        assert!(
+            there(&mut netlink, lost.ip).and(there(&mut netlink, lost6.ip)).is_some(),
+            "one that is gone comes back"
+        );
     });
 }
 

@@ -46,9 +46,8 @@ fn fifo_holds_for_the_thread_and_is_reset_in_children() {
 #[test]
 fn a_group_without_a_budget_is_left_or_else_named_and_the_highest_nice_value_taken() {
     let root = Path::new("/sys/fs/cgroup/cpu");
-    if !root.join("cpu.rt_runtime_us").exists() {
-        return;
-    }
+    // With the marker of `systole_lab::skip`, which this crate cannot use.
+    assert!(root.join("cpu.rt_runtime_us").exists(), "SKIPPED: this test needs cgroup v1 and CONFIG_RT_GROUP_SCHED");
     let group = root.join(format!("systole-test-{}", std::process::id()));
     std::fs::create_dir(&group).expect("this test needs root");
     let tasks = group.join("tasks");

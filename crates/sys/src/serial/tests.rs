@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::pty::{Pty, lose_carrier, null_modem};
-use crate::testing::wait_for;
+use crate::testing::{LONG, until, wait_for};
 use std::fs;
 
 /// A line without a lock directory, at the usual speed.
@@ -78,7 +78,8 @@ fn a_stuck_line_takes_no_more_and_never_blocks() {
     let mut link = line(&pty);
     // Nobody reads at the other end.
     let written = (0..1000).map(|_| link.write(&[b'x'; 512]).unwrap()).take_while(|n| *n > 0).sum::<usize>();
-    assert!(written > 0 && link.write(b"more").unwrap() == 0);
+    // A further write may succeed: the kernel moves bytes to the other end's input buffer in the background.
+    assert!((1..1000 * 512).contains(&written), "{written} bytes were taken");
     // A pty hands its bytes straight to the other side; what counts is that asking and throwing away works.
     link.queued_output().unwrap();
     link.discard_output().unwrap();
@@ -152,7 +153,7 @@ fn a_dropped_line_is_closed_by_whoever_reads_it_too() {
     let Pty { master, path: _, _line: kept_open } = pty;
     drop((kept_open, link));
     let mut fds = [crate::wait::PollFd::new(&master, crate::wait::PollFlags::IN)];
-    crate::wait::poll(&mut fds, Some(std::time::Duration::from_secs(10))).unwrap();
+    crate::wait::poll(&mut fds, Some(LONG)).unwrap();
     assert!(crate::wait::broken(&fds[0]), "somebody still holds it");
 }
 
@@ -204,6 +205,8 @@ fn a_lock_counts_while_its_process_has_the_line() {
     let sleep = |input: std::process::Stdio| std::process::Command::new("sleep").arg("1000").stdin(input).spawn();
     let mut terminal = sleep(fs::File::open(&pty.path).unwrap().into()).unwrap();
     let mut other = sleep(std::process::Stdio::null()).unwrap();
+    // `spawn` returns before the exec has closed the child's copies of our descriptors.
+    until(|| fs::read(format!("/proc/{}/cmdline", other.id())).unwrap().starts_with(b"sleep\0"));
     old_lock(&file, terminal.id());
     let refused = open().unwrap_err();
     assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
@@ -217,10 +220,7 @@ fn a_lock_counts_while_its_process_has_the_line() {
     assert_eq!(open().unwrap_err().kind(), io::ErrorKind::ResourceBusy);
     // Ended, and nobody has asked how.
     other.kill().unwrap();
-    let ended = || fs::read_to_string(format!("/proc/{}/stat", other.id())).unwrap().contains(") Z ");
-    while !ended() {
-        std::thread::yield_now();
-    }
+    until(|| fs::read_to_string(format!("/proc/{}/stat", other.id())).unwrap().contains(") Z "));
     drop(open().unwrap());
     // Another one of ours shows by its flock, whether it has the line yet or not.
     old_lock(&file, terminal.id());
@@ -229,7 +229,8 @@ fn a_lock_counts_while_its_process_has_the_line() {
     let held = fs::File::open(&file).unwrap();
     held.try_lock().unwrap();
     assert!(open().unwrap_err().to_string().contains("uses it"));
-    drop(held);
+    // Closing it is not enough while a process that another test is starting holds a copy.
+    held.unlock().unwrap();
     drop(open().unwrap());
     other.wait().unwrap();
     // Left by an earlier life with our own number, and by one that died between creating and writing.

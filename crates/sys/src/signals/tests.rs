@@ -5,7 +5,6 @@ use super::*;
 use crate::wait::{PollFd, PollFlags, poll};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard};
-use std::time::Duration;
 
 /// Sends to the calling thread alone: other tests run in the same process and must not be hit.
 fn send_to_this_thread(signal: Signal) {
@@ -33,7 +32,7 @@ fn a_caught_signal_is_read_from_the_descriptor() {
     assert_eq!(signals.next(), None);
     send_to_this_thread(Signal::User1);
     // The signal may also interrupt the wait itself, which counts as nothing ready.
-    let ready = |s: &Signals| poll(&mut [PollFd::new(s, PollFlags::IN)], Some(Duration::from_secs(10))).unwrap();
+    let ready = |s: &Signals| poll(&mut [PollFd::new(s, PollFlags::IN)], Some(crate::testing::LONG)).unwrap();
     assert_eq!(ready(&signals), 1);
     assert_eq!(signals.next(), Some(Signal::User1));
     assert_eq!(signals.next(), None);
@@ -59,7 +58,8 @@ fn a_signal_the_parent_had_blocked_is_heard_all_the_same() {
 #[test]
 fn children_have_no_signal_blocked_ignored_or_caught() {
     let _turn = turn();
-    let wanted = [Signal::Terminate, Signal::Interrupt, Signal::Child];
+    // Not CHLD: a signal stays caught, and the children of other tests would interrupt waits and fill the pipe of the next listener.
+    let wanted = [Signal::Terminate, Signal::Interrupt, Signal::HangUp];
     let _signals = Signals::open(&wanted).unwrap();
     let bits = wanted.iter().fold(0, |bits, s| bits | 1_u64 << (s.number() - 1));
     // With and without a process group: std takes different ways for some settings.

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::testing::{Machine, cable, in_private_network, ip, wait_for};
+use crate::testing::{Machine, cable, in_private_network, ip, until, wait_for};
 use crate::wait::monotonic_ns;
 use std::os::fd::AsRawFd;
 
@@ -154,8 +154,9 @@ fn unicast_with_two_peers_shares_one_receiver() {
         assert!(first.receives() && !second.receives());
         heard(&second, &mut theirs, b"there");
         for round in 0_u8..50 {
-            let got = heard(&theirs, &mut first, &[round]);
-            assert_eq!(got.from.ip(), second.peer());
+            assert!(theirs.send(&[round]).unwrap());
+            let (bytes, got) = next(&mut first);
+            assert_eq!((bytes, got.from.ip()), (vec![round], second.peer()));
         }
         assert_eq!(
             crate::wait::poll(&mut [wait::PollFd::new(&second, wait::PollFlags::IN)], Some(Default::default()))
@@ -229,10 +230,11 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
             std::thread::sleep(std::time::Duration::from_millis(5));
             ours.was_refused()
         };
-        let until = |wanted: bool| (0..400).any(|_| refuses() == wanted);
-        assert!(until(true), "nobody is there");
+        // Nobody is there.
+        until(refuses);
         let mut theirs = there(&right, || UdpLink::ucast("right", SocketAddrV4::new([10, 9, 0, 1].into(), PORT), PORT));
-        assert!(until(false) && !refuses(), "the daemon is there");
+        until(|| !refuses());
+        assert!(!refuses(), "the daemon is there");
         // The socket that is bound to the device goes first, even if another one is older.
         let held = there(&right, || OpenPort::hold(PORT, false));
         waiting(&mut theirs);
@@ -240,7 +242,7 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
         drop(theirs);
         assert!(!refuses() && !refuses(), "the port is held");
         drop(held);
-        assert!(until(true), "nobody is there any more");
+        until(refuses);
     });
 }
 

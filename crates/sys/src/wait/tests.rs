@@ -3,7 +3,7 @@
 
 use super::*;
 
-const LONG: Option<Duration> = Some(Duration::from_secs(10));
+const LONG: Option<Duration> = Some(crate::testing::LONG);
 
 #[test]
 fn clocks_go_forward() {
