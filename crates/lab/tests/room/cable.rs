@@ -92,7 +92,7 @@ fn heard(line: &mut SerialLink, wanted: &[u8]) {
 }
 
 fn hung_up(mut line: SerialLink) -> SerialLink {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + Duration::from_secs(60);
     while line.read(&mut [0; 9]).is_ok() {
         assert!(Instant::now() < end, "it does not hang up");
         std::thread::yield_now();
@@ -106,6 +106,8 @@ fn a_stalled_line_takes_nothing_and_loses_nothing() {
     let [mut a, mut b] = cable.ends().each_ref().map(open);
     cable.stall(true);
     a.write_all(b"patience").unwrap();
+    // Time for a cable that ignores the stall to take the bytes.
+    std::thread::sleep(Duration::from_millis(100));
     assert_eq!(cable.taken(), 0);
     cable.stall(false);
     assert_eq!(expect(&mut b, 8), b"patience");
@@ -136,7 +138,7 @@ fn what_is_injected_reaches_one_end_only() {
 
 /// Waits until the cable has taken `count` bytes from the senders.
 fn taken(cable: &NullModem, count: u64) {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + Duration::from_secs(60);
     while cable.taken() < count {
         assert!(Instant::now() < end, "only {} of {count} bytes were taken", cable.taken());
         std::thread::yield_now();

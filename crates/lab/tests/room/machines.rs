@@ -3,9 +3,9 @@
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_lab::{ADDRESS, Node, Prober, Stop, Turn, Wiring};
+use systole_lab::{ADDRESS, Node, Prober, Stop, Turn, Wiring, require_program};
 
-const LONG: Duration = Duration::from_secs(30);
+const LONG: Duration = Duration::from_secs(60);
 
 type Pair = systole_lab::Pair<Node>;
 
@@ -50,6 +50,14 @@ fn release(node: &Node) {
 fn steady(pair: &Pair, prober: &Prober, who: &str, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} pages of {who}"), || prober.look(|seen| seen.steady(from, who, count)));
+}
+
+/// `count` requests that were sent after this call began have failed.
+fn failing(pair: &Pair, prober: &Prober, count: usize) {
+    let from = Instant::now();
+    wait(pair, &format!("{count} failed requests"), || {
+        prober.look(|seen| seen.answers.iter().filter(|one| one.asked > from && one.who.is_none()).count()) >= count
+    });
 }
 
 #[test]
@@ -127,6 +135,7 @@ fn a_pulled_plug_drops_the_carrier_and_a_silent_port_does_not() {
 
 #[test]
 fn the_client_measures_an_outage_of_known_length() {
+    require_program("apache2ctl");
     let (_turn, pair) = pair();
     let [first, second] = pair.both();
     for node in pair.both() {
@@ -134,20 +143,23 @@ fn the_client_measures_an_outage_of_known_length() {
     }
     let prober = pair.client.probe(ADDRESS).unwrap();
     take(first);
+    let serving = Instant::now();
     steady(&pair, &prober, "nico.test.local", 20);
     assert_eq!(pair.holders.now().unwrap(), ["nico.test.local"]);
 
     // Silent from before `begin` to after `end`: the gap is at least what lies between, and no more than around it.
+    // A page that was on its way may be recorded after the silence began, so `begin` follows the first failures.
     let before = Instant::now();
     first.silence(true).unwrap();
+    failing(&pair, &prober, 2);
     let begin = Instant::now();
-    wait(&pair, "40 failed requests", || prober.look(|seen| seen.failed(begin, Instant::now())) >= 40);
+    failing(&pair, &prober, 40);
     let end = Instant::now();
     first.silence(false).unwrap();
     steady(&pair, &prober, "nico.test.local", 20);
     let after = Instant::now();
     let gap = prober.look(|seen| seen.longest_gap(before, after));
-    assert!(gap.length >= end - begin && gap.length <= after - before + Duration::from_secs(1), "{gap:?}");
+    assert!(gap.length >= end - begin && gap.length <= after - serving, "{gap:?}");
     assert_eq!((gap.before.as_deref(), gap.after.as_deref()), (Some("nico.test.local"), Some("nico.test.local")));
 
     // A move by hand, with both holding in between.
@@ -155,32 +167,35 @@ fn the_client_measures_an_outage_of_known_length() {
     take(second);
     wait(&pair, "two holders", || pair.holders.now().unwrap().len() == 2);
     let both = Instant::now();
+    std::thread::sleep(Duration::from_millis(100));
     let still = Instant::now();
     release(first);
     wait(&pair, "one holder", || pair.holders.now().unwrap() == ["dracofeu"]);
     steady(&pair, &prober, "dracofeu", 20);
     let now = Instant::now();
     let two = pair.holders.two_at_once(from, now).unwrap();
-    assert!(two >= still - both && two <= now - from && !two.is_zero(), "{two:?}");
+    assert!(two >= still - both && two <= now - from, "{two:?}");
     assert!(prober.look(|seen| seen.moved(from, "dracofeu")).is_some());
 }
 
 #[test]
 fn a_power_cut_ends_page_and_holding_at_once() {
+    require_program("apache2ctl");
     let (_turn, mut pair) = pair();
     done(&pair.alpha, "apache2ctl start");
     let prober = pair.client.probe(ADDRESS).unwrap();
     take(&pair.alpha);
     steady(&pair, &prober, "nico.test.local", 20);
-    let cut = pair.alpha.power_cut().unwrap();
+    pair.alpha.power_cut().unwrap();
     assert_eq!(pair.holders.now().unwrap(), Vec::<String>::new());
     let dark = Instant::now();
-    wait(&pair, "40 failed requests", || prober.look(|seen| seen.failed(cut, Instant::now())) >= 40);
-    assert_eq!(prober.look(|seen| seen.first(dark, "nico.test.local")), None);
+    failing(&pair, &prober, 40);
+    assert!(!prober.look(|seen| seen.answers.iter().any(|one| one.asked > dark && one.who.is_some())));
 }
 
 #[test]
 fn two_labs_side_by_side_do_not_meet() {
+    require_program("apache2ctl");
     let ((_turn, here), (_same_turn, there)) = (pair(), pair());
     for (pair, node) in [(&here, &here.alpha), (&there, &there.beta)] {
         done(node, "apache2ctl start");

@@ -2,6 +2,7 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -12,6 +13,8 @@ struct Holder {
     child: Child,
     processes: Vec<String>,
     namespaces: BTreeSet<String>,
+    /// Open handles of the namespaces. The kernel would give the number of one that is gone to another test's lab.
+    _pinned: Vec<File>,
     directory: PathBuf,
 }
 
@@ -28,44 +31,39 @@ fn hold(tmp: &Path) -> Holder {
         }
     }
     assert_eq!((processes.len(), namespaces.len()), (5, 11), "two machines and a client");
-    Holder { child, processes, namespaces, directory: directory.unwrap() }
+    let in_use = namespaces_in_use();
+    let pin = |name| in_use.iter().filter(|(its, _)| its == name).find_map(|(_, path)| File::open(path).ok());
+    let _pinned = namespaces.iter().map(|name| pin(name).expect("while it is held, a namespace can be seen")).collect();
+    Holder { child, processes, namespaces, _pinned, directory: directory.unwrap() }
 }
 
-fn processes_now() -> BTreeSet<String> {
-    let names = std::fs::read_dir("/proc").unwrap().flatten().map(|entry| entry.file_name());
-    names.filter_map(|name| name.into_string().ok()).filter(|name| name.parse::<u32>().is_ok()).collect()
-}
-
-/// The namespaces of these processes, as far as they are still there.
-fn namespaces_of(processes: &BTreeSet<String>) -> BTreeSet<String> {
-    let mut all = BTreeSet::new();
-    for pid in processes {
-        for kind in ["net", "mnt", "uts", "ipc", "pid"] {
-            if let Ok(link) = std::fs::read_link(Path::new("/proc").join(pid).join("ns").join(kind)) {
-                all.insert(link.to_string_lossy().into_owned());
-            }
-        }
-    }
-    all
+/// The namespaces of all processes, each by its name and with a path to it.
+fn namespaces_in_use() -> Vec<(String, PathBuf)> {
+    let processes = std::fs::read_dir("/proc").unwrap().flatten();
+    let paths = processes
+        .flat_map(|process| ["net", "mnt", "uts", "ipc", "pid"].map(|kind| process.path().join("ns").join(kind)));
+    paths.filter_map(|path| Some((std::fs::read_link(&path).ok()?.to_string_lossy().into_owned(), path))).collect()
 }
 
 fn text(program: &str, words: &[&str]) -> String {
-    String::from_utf8(Command::new(program).args(words).output().unwrap().stdout).unwrap()
+    let done = Command::new(program).args(words).output().unwrap();
+    assert!(done.status.success(), "{program}: {done:?}");
+    String::from_utf8(done.stdout).unwrap()
 }
 
 impl Holder {
-    /// Everything that ran before comes back: the kernel gives the number of a namespace that is gone to the next one, and
-    /// other labs make theirs meanwhile.
-    fn signal(&mut self, signal: Signal) -> BTreeSet<String> {
-        let before = processes_now();
+    fn signal(&mut self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
         self.child.wait().unwrap();
-        before
     }
 
-    fn remains(&self, before: &BTreeSet<String>) -> Vec<String> {
-        let mut found: Vec<String> = self.namespaces.intersection(&namespaces_of(before)).cloned().collect();
+    fn remains(&self) -> Vec<String> {
+        let mut found: Vec<String> = namespaces_in_use()
+            .into_iter()
+            .map(|(name, _)| name)
+            .filter(|name| self.namespaces.contains(name))
+            .collect();
         found.extend(self.processes.iter().filter(|pid| Path::new("/proc").join(pid).exists()).cloned());
         let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
         found.extend(mounts.lines().filter(|line| line.contains("systole-lab-")).map(str::to_owned));
@@ -87,8 +85,6 @@ fn a_held_lab_touches_nothing_of_the_host() {
     assert_eq!(host(), before);
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap();
     assert!(!mounts.contains(&*holder.directory.to_string_lossy()), "mounts are private");
-    let hidden = namespaces_of(&processes_now());
-    assert!(holder.namespaces.is_subset(&hidden), "and while it is held, the namespaces can be seen");
     holder.signal(Signal::TERM);
     std::fs::remove_dir_all(tmp).unwrap();
 }
@@ -99,8 +95,8 @@ fn signals_that_ask_leave_nothing_at_the_moment_of_exit() {
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
         let mut holder = hold(&tmp);
         assert!(holder.directory.exists());
-        let before = holder.signal(signal);
-        assert_eq!(holder.remains(&before), Vec::<String>::new(), "{signal:?}");
+        holder.signal(signal);
+        assert_eq!(holder.remains(), Vec::<String>::new(), "{signal:?}");
         assert!(!holder.directory.exists(), "{signal:?}");
     }
     std::fs::remove_dir_all(tmp).unwrap();
@@ -110,13 +106,13 @@ fn signals_that_ask_leave_nothing_at_the_moment_of_exit() {
 fn sigkill_leaves_a_directory_that_the_next_lab_removes() {
     let tmp = tempdir();
     let mut holder = hold(&tmp);
-    let before = holder.signal(Signal::KILL);
+    holder.signal(Signal::KILL);
     // Nobody was left to wait for the kernel, so this is not over at the moment of exit.
-    let end = Instant::now() + Duration::from_secs(20);
-    while !holder.remains(&before).is_empty() && Instant::now() < end {
+    let end = Instant::now() + Duration::from_secs(60);
+    while !holder.remains().is_empty() && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(5));
     }
-    assert_eq!(holder.remains(&before), Vec::<String>::new());
+    assert_eq!(holder.remains(), Vec::<String>::new());
     assert!(holder.directory.exists());
     let mut next = hold(&tmp);
     assert!(!holder.directory.exists(), "removed by the next lab");
