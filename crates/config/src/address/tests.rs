@@ -73,6 +73,6 @@ fn slips_are_read_as_debian_reads_them() {
         assert_eq!(spec.label_on("eth0").as_deref(), label, "{text}");
         let found_by_address = text.contains("/:0") || text.contains("24/10");
         assert_eq!(spec.interface.as_deref(), (!found_by_address).then_some("eth0"), "{text}");
-        assert!(spec.broadcast.is_none_or(|b| b == Ipv4Addr::new(10, 0, 0, 255)), "{text}");
+        assert_eq!(spec.broadcast, text.contains("/10.0.0.255").then_some(Ipv4Addr::new(10, 0, 0, 255)), "{text}");
     }
 }
