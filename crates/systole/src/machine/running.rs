@@ -125,11 +125,16 @@ mod tests {
     }
 
     #[test]
-    fn a_process_begins_before_a_file_that_it_writes() {
+    fn only_files_written_after_the_start_of_a_process_are_newer() {
         let began = began(std::process::id()).unwrap();
+        // Both figures of /proc are rounded down to a hundredth of a second.
+        assert!(began < SystemTime::now() + Duration::from_millis(10));
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("ha.cf"), "x").unwrap();
-        assert!(began < SystemTime::now());
+        // The start time is computed again at each call, and moves by as much as that call is delayed.
+        let minute = Duration::from_secs(60);
+        for (name, written) in [("ha.cf", began + minute), ("haresources", began - minute)] {
+            fs::File::create(directory.path().join(name)).unwrap().set_modified(written).unwrap();
+        }
         let paths = Paths {
             config_dir: Some(directory.path().into()),
             state_dir: "/nonexistent".into(),

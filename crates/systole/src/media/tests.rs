@@ -20,7 +20,8 @@ fn media_on_one_card_are_one_link_with_all_their_names() {
     let mut media = Media::new(&configuration, bell.clone());
     let mut changes = media.open_due(0);
     while changes.len() < 4 {
-        poll(&mut [PollFd::new(&bell, PollFlags::IN)], None).unwrap();
+        // Other tests send signals to this process.
+        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&bell, PollFlags::IN)], None)).unwrap();
         bell.quiet();
         changes.extend(media.open_due(0));
     }

@@ -158,10 +158,11 @@ fn figures_are_of_this_moment_or_none() {
     assert!(!figures.contains("\nsystole_maintenance_end_timestamp_seconds "), "{figures}");
     let peace = MaintenanceStatus { left_ms: 60_000, groups: vec![], why: "cable".into(), unaware: vec![] };
     room.status.lock().unwrap().as_mut().unwrap().maintenance = Some(peace);
+    let asked_s = systole_sys::wait::wall_ms() / 1000;
     let (_, figures) = room.get("/metrics", "");
     let end = figures.lines().find_map(|line| line.strip_prefix("systole_maintenance_end_timestamp_seconds "));
-    let now = systole_sys::wait::wall_ms() / 1000;
-    assert!(end.unwrap().parse::<u64>().unwrap().abs_diff(now + 60) < 5, "{figures}");
+    let answered_s = systole_sys::wait::wall_ms().div_ceil(1000);
+    assert!((asked_s + 60..=answered_s + 60).contains(&end.unwrap().parse().unwrap()), "{figures}");
     *room.status.lock().unwrap() = None;
     let (head, why) = room.get("/metrics", "");
     assert!(head.starts_with("HTTP/1.1 503") && why.contains("closed the connection"), "{head}\n{why}");

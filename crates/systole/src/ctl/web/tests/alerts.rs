@@ -93,6 +93,7 @@ fn test(name: &str, stories: &[fn(u64) -> Story], alerts: &[(&str, usize, u64)])
 #[test]
 fn alerts_fire_for_outages_and_split_brains_and_never_for_moves() {
     const WELL: Story = Story { until: END, from: END, silent: [END; 2] };
+    systole_lab::require_program("promtool");
     let unscraped = |nodes| ("SystoleNotScraped", nodes, 360);
     let tests = [
         test(
@@ -111,6 +112,6 @@ fn alerts_fire_for_outages_and_split_brains_and_never_for_moves() {
     std::fs::write(&file, json!({ "rule_files": [rules], "evaluation_interval": "15s", "tests": tests }).to_string())
         .unwrap();
     let judged = std::process::Command::new("promtool").args(["test", "rules"]).arg(file.path()).output();
-    let judged = judged.expect("this test needs promtool: make setup-test");
+    let judged = judged.unwrap();
     assert!(judged.status.success(), "{}", String::from_utf8_lossy(&[judged.stdout, judged.stderr].concat()));
 }
