@@ -240,6 +240,11 @@ impl Executor {
         }
     }
 
+    #[cfg(test)]
+    pub fn turns(&self) -> Vec<crate::hands::agent::process::Turn> {
+        self.groups.values().map(|runner| runner.turn.clone()).collect()
+    }
+
     pub fn probe(&mut self, group: GroupId, span: Duration) {
         let Some(runner) = self.groups.get(&group).cloned() else { return };
         tokio::spawn(async move {

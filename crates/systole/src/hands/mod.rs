@@ -65,8 +65,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use work::{Report, Work};
 
-/// How long the end may wait for a disk, each time.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long the end may wait for a disk, each time. Unit tests read what was written, on a disk that other tests keep busy.
+const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 /// A thread that has nothing to do; the state directory is looked at more often.
 const THREAD_STAYS: Duration = Duration::from_secs(120);
 /// Questions that wait for the main loop.

@@ -2,6 +2,11 @@
 //! Not here: tests.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod clock;
+
+pub use clock::{Lockstep, VirtualTime, lockstep, skip_time};
+
+use crate::hands::agent::Limits;
 use crate::hands::executor::{Executor, Surroundings};
 use crate::hands::work::Report;
 use crate::protocol::{Detail, Found};
@@ -9,7 +14,7 @@ use std::future::Future;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use systole_config::{Configuration, Group, Logging, Realtime, Resource, ResourceKind};
 use systole_core::{Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, NodeName, Outcome, Settings, Timing};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -17,23 +22,45 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 /// Nothing in a test may take so long.
 pub const LONG: Duration = Duration::from_secs(60);
 
+/// Shell code that ends only after hands has begun to read the script's output, and so after the script's timeout has been armed:
+/// it prints more blank lines than a pipe holds.
+pub const UNTIL_TIMEOUT_IS_ARMED: &str = "yes '' | head -c 1100000";
+
+/// Timeouts that a loaded machine does not trip.
+pub const LONG_LIMITS: Limits = Limits { start: LONG, stop: LONG, monitor: LONG };
+
+pub fn with_limits(limits: Limits) -> Surroundings {
+    Surroundings { limits: Some(limits), ..Surroundings::default() }
+}
+
 /// Runs a test in a thread with a network namespace (and mounts) of its own; both end with the thread.
 pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Send + 'static) {
-    in_private_network_for(LONG, body);
+    in_private_network_for(2 * LONG, body);
 }
 
 /// The same for a test that may take longer.
 pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: impl FnOnce() -> F + Send + 'static) {
+    // The limit is kept outside the runtime, whose clock the test may stop or skip.
+    let ((running, ended), (give_up, given_up)) =
+        (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel::<()>());
     let thread = std::thread::spawn(move || {
+        let _running = running;
         #[allow(deprecated)]
         rustix::thread::unshare(rustix::thread::UnshareFlags::NEWNET | rustix::thread::UnshareFlags::NEWNS)
             .expect("this test makes namespaces: run it as root (CAP_SYS_ADMIN)");
         let private = rustix::mount::MountPropagationFlags::PRIVATE | rustix::mount::MountPropagationFlags::REC;
         rustix::mount::mount_change("/", private).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(async { tokio::time::timeout(limit, body()).await.expect("the test hangs") });
+        runtime.block_on(async {
+            tokio::select! {
+                () = body() => {}
+                _ = given_up => panic!("the test hangs"),
+            }
+        });
         runtime.shutdown_timeout(Duration::from_secs(1));
     });
+    let _ = ended.recv_timeout(limit);
+    drop(give_up);
     if let Err(panic) = thread.join() {
         std::panic::resume_unwind(panic);
     }
@@ -53,21 +80,34 @@ pub fn cable() {
     ip("addr add 10.9.0.1/24 brd + dev left");
     ip("addr add fd09::1/64 dev left nodad");
     ip("link set left up");
-    ip("link set right up");
-    // A moment later, and on a busy machine many: until then the kernel drops what is sent, and says nothing.
-    while ["left", "right"].iter().any(|end| !ip(&format!("-o link show {end}")).contains("state UP")) {
-        std::thread::sleep(Duration::from_millis(2));
+    set_far_end(true);
+}
+
+/// Sets `right` up or down, and blocks until both ends show it. The kernel applies a change of carrier up to a second later: until
+/// then it drops frames silently, and may merge two changes into none.
+pub fn set_far_end(up: bool) {
+    ip(if up { "link set right up" } else { "link set right down" });
+    for end in ["left", "right"] {
+        block_until("the carrier changes", || ip(&format!("-o link show {end}")).contains("state UP") == up);
     }
 }
 
-/// Waits for a condition.
+/// Waits for a condition. The timeout is in real time.
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let wait = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), wait).await.unwrap_or_else(|_| panic!("never: {what}"));
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < LONG, "never: {what}");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+/// Waits for a condition without letting other tasks or virtual time run.
+pub fn block_until(what: &str, mut condition: impl FnMut() -> bool) {
+    let begun = Instant::now();
+    while !condition() {
+        assert!(begun.elapsed() < LONG, "never: {what}");
+        std::thread::sleep(Duration::from_millis(2));
+    }
 }
 
 /// A directory of scripted agents that write what they are asked into one trace.
@@ -208,6 +248,9 @@ pub fn found(all: Vec<Detail>) -> Found {
     Found { findings: all.into_iter().map(Into::into).collect() }
 }
 
+/// The lifetime of addresses under [`Bench::one_of_two`]: no loaded machine lets it pass by accident.
+pub const LIFETIME_S: u32 = 58;
+
 /// An executor, and what it reports.
 #[derive(Debug)]
 pub struct Bench {
@@ -223,11 +266,13 @@ impl Bench {
         Bench::of(&configuration(groups), around)
     }
 
-    /// One of two nodes; its addresses stay, or expire.
+    /// One of two nodes; its addresses stay, or expire after [`LIFETIME_S`].
     pub fn one_of_two(groups: Vec<Vec<Resource>>, expire: bool) -> Bench {
         let mut configuration = configuration(groups);
         configuration.core.nodes.push(NodeName::new("beta").unwrap());
         configuration.expire = expire;
+        configuration.core.timing = Timing::new(Duration::from_secs(1), LONG, LONG, LONG).unwrap();
+        assert_eq!(configuration.address_lifetime_s(), expire.then_some(LIFETIME_S));
         Bench::of(&configuration, &Surroundings::default())
     }
 
@@ -236,6 +281,11 @@ impl Bench {
         let executor = Executor::with(configuration, tell, around);
         let groups = configuration.groups.iter().map(|g| g.id).collect();
         Bench { executor, reports, notes: Vec::new(), groups, jobs: 0 }
+    }
+
+    /// Virtual time that passes only while no agent runs, for tests of retries and intervals.
+    pub fn virtual_time(&self) -> VirtualTime {
+        VirtualTime::between_processes(self.executor.turns())
     }
 
     /// Begins a job on the group of that number.
@@ -305,17 +355,12 @@ impl Bench {
     }
 }
 
-/// Says so past what the test program keeps to itself.
-pub fn skipped(what: &str) {
-    std::io::Write::write_all(&mut std::io::stderr(), format!("SKIPPED {what}\n").as_bytes()).unwrap();
-}
-
 /// Mounts a file system there that answers nothing until the file is dropped.
-pub fn hanging_disk(place: &std::path::Path) -> Option<std::fs::File> {
+pub fn hanging_disk(place: &std::path::Path) -> std::fs::File {
     let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
-    let disk = disk.map_err(|why| skipped(&format!("a disk that does not answer: /dev/fuse: {why}"))).ok()?;
+    let disk = disk.unwrap_or_else(|why| systole_lab::skip(format_args!("/dev/fuse cannot be opened: {why}")));
     let options = format!("fd={},rootmode=40755,user_id=0,group_id=0", std::os::fd::AsRawFd::as_raw_fd(&disk));
     let options = std::ffi::CString::new(options).unwrap();
     rustix::mount::mount("hangs", place, "fuse", rustix::mount::MountFlags::empty(), Some(&*options)).unwrap();
-    Some(disk)
+    disk
 }

@@ -4,6 +4,7 @@
 mod dying;
 
 use super::live;
+use super::testing::{LONG, until};
 use super::work::{Report, Work};
 use crate::bridge::{Begin, Errand, Level, ToHands, ToHeart};
 use crate::samples::status;
@@ -165,7 +166,10 @@ struct Heart {
 
 impl Heart {
     async fn start(script: Script) -> Heart {
-        let dir = tempfile::tempdir().unwrap();
+        Heart::start_in(tempfile::tempdir().unwrap(), script).await
+    }
+
+    async fn start_in(dir: tempfile::TempDir, script: Script) -> Heart {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let given = script.clone();
         let hands = tokio::spawn(live(theirs, move |_: &Begin, reports| Scripted { script: given, reports }));
@@ -189,27 +193,27 @@ impl Heart {
 
     async fn hear(&mut self) -> ToHeart {
         let mut line = String::new();
-        tokio::time::timeout(Duration::from_secs(30), self.socket.read_line(&mut line)).await.unwrap().unwrap();
+        tokio::time::timeout(LONG, self.socket.read_line(&mut line)).await.unwrap().unwrap();
         serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"))
     }
 
     /// Waits for the end; the directory, and what was done.
     async fn ended(self) -> (tempfile::TempDir, Vec<String>) {
         let Heart { hands, script, dir, .. } = self;
-        tokio::time::timeout(Duration::from_secs(30), hands).await.expect("hands ends").unwrap().unwrap();
+        tokio::time::timeout(LONG, hands).await.expect("hands ends").unwrap().unwrap();
         let done = script.done.lock().unwrap().clone();
         (dir, done)
     }
 
     async fn control(&self) -> BufReader<UnixStream> {
         let path = self.dir.path().join("run/control");
-        for _ in 0..3000 {
-            if let Ok(stream) = UnixStream::connect(&path).await {
-                return BufReader::new(stream);
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        panic!("no control socket");
+        until("the control socket is there", || path.exists()).await;
+        BufReader::new(UnixStream::connect(&path).await.unwrap())
+    }
+
+    async fn logs(&self, words: &str) {
+        let path = self.dir.path().join("log");
+        until(words, || std::fs::read_to_string(&path).is_ok_and(|text| text.contains(words))).await;
     }
 }
 
@@ -258,13 +262,7 @@ async fn the_log_goes_on_during_the_first_look_and_jobs_wait_for_its_end() {
     let mut heart = Heart::start(script).await;
     heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
     heart.say(&ToHands::Log { level: Level::Info, text: "still looking".into() }).await;
-    let path = heart.dir.path().join("log");
-    for _ in 0..3000 {
-        if std::fs::read_to_string(&path).is_ok_and(|text| text.contains("still looking")) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    heart.logs("still looking").await;
     assert!(heart.script.done.lock().unwrap().is_empty());
     gate.notify_one();
     assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
@@ -320,17 +318,7 @@ async fn signals_to_hands_are_noted_and_nothing_else() {
     let mut heart = Heart::ready().await;
     for (signal, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT"), (Signal::HUP, "SIGHUP")] {
         kill_process(getpid(), signal).unwrap();
-        let path = heart.dir.path().join("log");
-        let mut seen = false;
-        for _ in 0..3000 {
-            seen = std::fs::read_to_string(&path)
-                .is_ok_and(|text| text.contains(&format!("Hands got {name}; heart decides.")));
-            if seen {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        assert!(seen, "{name}");
+        heart.logs(&format!("Hands got {name}; heart decides.")).await;
     }
     heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
     assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { .. })), "it still works");
@@ -348,25 +336,16 @@ async fn a_younger_hands_waits_for_the_lock_and_says_so() {
     told.recv().await.unwrap();
     assert!(!younger.is_finished());
     drop(older);
-    tokio::time::timeout(Duration::from_secs(30), younger).await.unwrap().unwrap().unwrap();
+    tokio::time::timeout(LONG, younger).await.unwrap().unwrap().unwrap();
 }
 
 #[tokio::test]
 async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
-    let mut heart = Heart::ready().await;
     // A file where the directory should be: fails for root as well. Hands keeps the generation it began with.
-    let state = heart.dir.path().join("state");
-    // The last one of its first look.
-    let life = state.join("life");
-    tokio::time::timeout(Duration::from_secs(30), async {
-        while !life.exists() {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await
-    .unwrap();
-    std::fs::remove_dir_all(&state).unwrap();
-    std::fs::write(state, "").unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("state"), "").unwrap();
+    let mut heart = Heart::start_in(dir, Script::default()).await;
+    assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
     heart.say(&ToHands::Remember { generation: 5 }).await;
     heart.say(&ToHands::End).await;
     let (dir, _) = heart.ended().await;

@@ -12,6 +12,11 @@ thread_local! {
     static BEGIN: OnceCell<Instant> = const { OnceCell::new() };
 }
 
+/// The current time on the runtime's clock. It is the system's monotonic clock, except in a test that runs in virtual time.
+pub fn now() -> std::time::Instant {
+    Instant::now().into_std()
+}
+
 /// Waits for the next one. Those that passed meanwhile are not made up for.
 pub async fn next() {
     let now = Instant::now();

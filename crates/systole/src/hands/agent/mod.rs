@@ -22,10 +22,11 @@ use process::{CallError, Finished, Turn, exit_words};
 use script::{Contract, Script};
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use systole_config::watching::{Check, Expect, Monitor, StopFail};
 use systole_config::{Resource, ResourceKind, Watching};
 use systole_core::Retries;
+use tokio::time::Instant;
 
 pub use trust::trusted;
 

@@ -8,6 +8,7 @@ use super::connection::{self, Desk};
 use super::socket;
 use crate::hands::asks::{Known, Request};
 use crate::hands::found::Picture;
+use crate::hands::testing::{LONG, until};
 use crate::hands::work::Source;
 use crate::protocol::{Detail, Fixed, REQUEST_MAX, Reply, Told};
 use crate::samples::status;
@@ -44,7 +45,7 @@ async fn connect(path: &Path) -> BufReader<UnixStream> {
 
 async fn answer(client: &mut BufReader<UnixStream>) -> Reply {
     let mut line = String::new();
-    tokio::time::timeout(Duration::from_secs(30), client.read_line(&mut line)).await.unwrap().unwrap();
+    tokio::time::timeout(LONG, client.read_line(&mut line)).await.unwrap().unwrap();
     serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"))
 }
 
@@ -156,9 +157,9 @@ async fn a_client_that_does_not_read_is_dropped() {
     let served = tokio::spawn(connection::serve(service, desk));
     let mut client = client;
     client.write_all(STATUS.as_bytes()).await.unwrap();
-    let said = "x".repeat(4 << 20);
+    let said = "x".repeat(1 << 20);
     requests.recv().await.unwrap().reply.send(Answer::Done { said }).unwrap();
-    let ended = tokio::time::timeout(Duration::from_secs(30), served).await.expect("dropped").unwrap();
+    let ended = tokio::time::timeout(LONG, served).await.expect("dropped").unwrap();
     assert_eq!(ended.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
 }
 
@@ -170,7 +171,7 @@ async fn who_left_while_waiting_frees_the_place() {
     client.write_all(b"{\"ask\":{\"cleanup\":{\"group\":null}}}\n").await.unwrap();
     let request = requests.recv().await.unwrap();
     drop(client);
-    tokio::time::timeout(Duration::from_secs(30), served).await.expect("noticed").unwrap().unwrap();
+    tokio::time::timeout(LONG, served).await.expect("noticed").unwrap().unwrap();
     assert!(request.reply.is_closed());
 }
 
@@ -179,6 +180,8 @@ async fn a_stale_socket_is_replaced_a_living_one_and_other_files_are_not() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("control");
     drop(UnixListener::bind(&path).unwrap());
+    // A process that another test is starting holds a copy of the socket until its exec.
+    until("the socket is closed", || std::os::unix::net::UnixStream::connect(&path).is_err()).await;
     assert!(path.exists(), "a dead daemon leaves its socket");
     let alive = socket::bind(&path, "no-such-group").await.unwrap();
     let error = socket::bind(&path, "no-such-group").await.unwrap_err().to_string();

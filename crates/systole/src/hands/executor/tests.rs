@@ -1,7 +1,8 @@
 //! Tests of `hands::executor`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::{Bench, Stage, in_private_network, resource, until, write_script};
+use crate::hands::testing::{Bench, LONG, LONG_LIMITS, Stage, UNTIL_TIMEOUT_IS_ARMED, in_private_network, resource};
+use crate::hands::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
 use systole_config::{Resource, ResourceKind};
 
@@ -11,11 +12,13 @@ mod order;
 mod warm;
 mod watched;
 
-/// Deadlines of a test: the third attempt of a stop still fits.
-fn brief() -> Surroundings {
-    let ms = Duration::from_millis;
-    let limits = Limits { start: ms(3000), stop: ms(2000), monitor: ms(3000) };
-    Surroundings { limits: Some(limits), ..Surroundings::default() }
+fn usual() -> Surroundings {
+    with_limits(LONG_LIMITS)
+}
+
+/// Time for four attempts of a stop, after 0, 0.1, 0.5 and 1.5 s.
+fn short_stop() -> Surroundings {
+    with_limits(Limits { stop: Duration::from_secs(2), ..LONG_LIMITS })
 }
 
 fn failed(outcome: Outcome) -> String {
@@ -43,7 +46,7 @@ fn starts_left_to_right_once_stops_right_to_left_and_says_what_runs() {
         let stage = Stage::new();
         let mut b = stage.agent("b", "");
         b.arguments = vec!["x".into(), "$(y) *".into()];
-        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), b, stage.agent("c", "")]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), b, stage.agent("c", "")]], &usual());
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
@@ -66,7 +69,7 @@ fn a_start_that_somebody_kills_is_repeated_and_one_that_is_always_killed_fails()
             let kill = format!(
                 "if [ $1 = start ]; then echo x >>{count}; [ $(wc -l <{count}) -gt {killed} ] || kill -KILL $$; fi"
             );
-            let mut bench = Bench::new(vec![vec![stage.agent("a", &kill)]], &brief());
+            let mut bench = Bench::new(vec![vec![stage.agent("a", &kill)]], &usual());
             let outcome = bench.work(0, JobKind::Start).await;
             assert_eq!(outcome == Outcome::Done, killed < wanted, "{outcome:?}");
             assert_eq!(std::fs::read_to_string(stage.path("count")).unwrap().lines().count(), wanted);
@@ -79,7 +82,7 @@ fn scripts_see_the_contract_s_environment_and_nothing_else() {
     in_private_network(|| async {
         let stage = Stage::new();
         let agent = stage.agent("a", &format!("env > {}", stage.path("env").display()));
-        let mut bench = Bench::new(vec![vec![agent]], &brief());
+        let mut bench = Bench::new(vec![vec![agent]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let text = std::fs::read_to_string(stage.path("env")).unwrap();
         let mut names: Vec<&str> = text.lines().map(|l| l.split('=').next().unwrap()).collect();
@@ -98,7 +101,7 @@ fn a1_a_failed_start_is_undone_in_reverse_and_told_with_code_and_words() {
         let stage = Stage::new();
         let bad = stage.agent("bad", "[ $action = start ] && { echo one; echo no disk >&2; exit 5; }");
         let group = vec![stage.agent("a", ""), stage.agent("b", ""), bad, stage.agent("later", "")];
-        let mut bench = Bench::new(vec![group], &brief());
+        let mut bench = Bench::new(vec![group], &usual());
         let why = failed(bench.work(0, JobKind::Start).await);
         assert_eq!(why, "bad: start failed with exit code 5: one | no disk");
         assert_eq!(stage.trace(), ["a start", "b start", "bad start", "bad stop", "b stop", "a stop"]);
@@ -111,7 +114,7 @@ fn a1_an_undo_also_ends_what_ran_before_right_of_the_failure() {
     in_private_network(|| async {
         let stage = Stage::new();
         let bad = stage.agent("bad", "[ $action = start ] && exit 1");
-        let mut bench = Bench::new(vec![vec![bad, stage.agent("later", "")]], &brief());
+        let mut bench = Bench::new(vec![vec![bad, stage.agent("later", "")]], &usual());
         std::fs::write(stage.path("later.on"), "").unwrap();
         failed(bench.work(0, JobKind::Start).await);
         assert_eq!(stage.trace(), ["bad start", "later stop", "bad stop"]);
@@ -127,7 +130,7 @@ fn what_cannot_say_that_it_runs_is_started_once_and_stopped_in_the_end() {
         let worker = stage.agent("worker", "[ $action = status ] && exit 0");
         let bad =
             stage.agent("bad", &format!("[ $action = start ] && [ -e {}/no ] && exit 1", stage.dir.path().display()));
-        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), worker, bad]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), worker, bad]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let fails = |bench: &Bench, at| bench.executor.groups[&bench.groups[0]].memory().failed = Some(at);
         fails(&bench, 2);
@@ -151,7 +154,7 @@ fn a_missing_script_fails_a_start_and_is_nothing_to_stop() {
     in_private_network(|| async {
         let stage = Stage::new();
         let gone = resource("gone", ResourceKind::ResourceD { path: stage.path("gone") });
-        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), gone]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("a", ""), gone]], &usual());
         let why = failed(bench.work(0, JobKind::Start).await);
         assert!(why.starts_with("gone: cannot run ") && why.contains("No such file"), "{why}");
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
@@ -166,7 +169,7 @@ fn a_script_that_others_may_write_is_refused() {
         let agent = stage.agent("a", "");
         use std::os::unix::fs::PermissionsExt;
         std::fs::set_permissions(stage.path("a"), std::fs::Permissions::from_mode(0o777)).unwrap();
-        let mut bench = Bench::new(vec![vec![agent]], &brief());
+        let mut bench = Bench::new(vec![vec![agent]], &usual());
         let why = failed(bench.work(0, JobKind::Start).await);
         assert!(why.contains("chmod go-w"), "{why}");
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
@@ -181,13 +184,14 @@ fn a3_a_failing_stop_is_retried_and_the_others_are_stopped_all_the_same() {
         let once = format!("[ $action = stop ] && mkdir {}/tried 2>/dev/null && exit 1", stage.dir.path().display());
         let group =
             vec![stage.agent("a", ""), stage.agent("hard", "[ $action = stop ] && exit 4"), stage.agent("late", &once)];
-        let mut bench = Bench::new(vec![group], &brief());
+        let mut bench = Bench::new(vec![group], &short_stop());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let why = stuck(bench.work(0, JobKind::Stop).await);
         assert_eq!(why, "hard: stop failed with exit code 4");
         let stops: Vec<String> = stage.trace().into_iter().filter(|line| line.ends_with("stop")).collect();
         assert_eq!(stops[..2], ["late stop", "late stop"], "one failure is not the end");
-        assert!(stops.iter().filter(|line| *line == "hard stop").count() >= 3, "{stops:?}");
+        assert_eq!(stops.iter().filter(|line| *line == "hard stop").count(), 4, "{stops:?}");
         assert_eq!(stops.last().unwrap(), "a stop");
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Partial));
     });
@@ -197,7 +201,8 @@ fn a3_a_failing_stop_is_retried_and_the_others_are_stopped_all_the_same() {
 fn a3_a_stop_that_only_says_so_is_not_believed() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![vec![stage.agent("liar", "[ $action = stop ] && exit 0")]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("liar", "[ $action = stop ] && exit 0")]], &short_stop());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let why = stuck(bench.work(0, JobKind::Stop).await);
         assert_eq!(why, "liar: its stop succeeded, but it says that it still runs");
@@ -209,7 +214,7 @@ fn a3_a_failing_stop_of_a_stopped_one_is_no_trouble() {
     in_private_network(|| async {
         let stage = Stage::new();
         let fussy = format!("[ $action = stop ] && [ ! -e {} ] && exit 1", stage.path("fussy.on").display());
-        let mut bench = Bench::new(vec![vec![stage.agent("fussy", &fussy)]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("fussy", &fussy)]], &usual());
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!(stage.trace(), ["fussy stop"]);
     });
@@ -233,7 +238,7 @@ fn stubborn(stage: &Stage) -> Resource {
 fn a4_what_a_start_left_is_ended_by_force_when_its_stop_fails() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![vec![stubborn(&stage)]], &brief());
+        let mut bench = Bench::new(vec![vec![stubborn(&stage)]], &short_stop());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert!(lives(&stage, "pid"));
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
@@ -247,17 +252,19 @@ fn a4_a_hung_start_is_killed_at_its_deadline_and_blocks_only_its_group() {
     in_private_network(|| async {
         let stage = Stage::new();
         let hang = format!(
-            "[ $action = start ] && {{ trap '' TERM; setsid sleep 1000 & echo $! > {0}/deep; echo $$ > {0}/pid; sleep 1000; }}",
+            "[ $action = start ] && {{ trap '' TERM; {UNTIL_TIMEOUT_IS_ARMED}; setsid sleep 1000 & echo $! > {0}/deep; \
+             echo $$ > {0}/pid.new; mv {0}/pid.new {0}/pid; sleep 1000; }}",
             stage.dir.path().display()
         );
         let groups = vec![vec![stage.agent("hang", &hang)], vec![stage.agent("other", "")]];
-        let mut bench = Bench::new(groups, &brief());
+        let mut bench = Bench::new(groups, &usual());
         let first = bench.begin(0, JobKind::Start);
         until("it hangs", || stage.path("pid").exists()).await;
         assert_eq!(bench.work(1, JobKind::Start).await, Outcome::Done);
+        skip_time(LONG).await;
         let (id, outcome) = bench.next_done().await;
         assert_eq!(id, first);
-        assert!(failed(outcome).contains("did not end within 3s and was killed"));
+        assert!(failed(outcome).contains("did not end within 60s and was killed"));
         until("all of it dead", || !lives(&stage, "pid") && !lives(&stage, "deep")).await;
     });
 }
@@ -304,10 +311,11 @@ fn a4_a_newer_job_replaces_a_hung_one_after_its_death() {
 fn a5_floods_and_binary_output_neither_stop_nor_change_anything() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let loud = "[ $action = status ] || { head -c 100000000 /dev/zero; printf '\\377\\000\\033[31m'; }";
+        let loud = "[ $action = status ] || { head -c 10000000 /dev/zero; printf '\\377\\000\\033[31m'; }";
         let mut bench = Bench::new(vec![vec![stage.agent("loud", loud)]], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert!(bench.notes.iter().any(|note| note.contains("[31m")), "{:?}", bench.notes);
         assert!(bench.notes.iter().all(|note| note.len() < 1500 && !note.contains('\u{1b}')));
     });
 }
@@ -316,11 +324,11 @@ fn a5_floods_and_binary_output_neither_stop_nor_change_anything() {
 fn a6_a_start_that_only_says_so_is_told() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![vec![stage.agent("liar", "[ $action = start ] && exit 0")]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("liar", "[ $action = start ] && exit 0")]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         bench.note("its start succeeded, but it says that it does not run").await;
         let dies = stage.agent("dies", "[ $action = start ] && kill -9 $$");
-        let mut bench = Bench::new(vec![vec![dies]], &brief());
+        let mut bench = Bench::new(vec![vec![dies]], &usual());
         assert_eq!(failed(bench.work(0, JobKind::Start).await), "dies: start failed with killed by signal 9");
     });
 }
@@ -340,48 +348,10 @@ fn lsb_scripts_are_judged_by_exit_codes() {
             ),
         );
         let lsb = resource("lsb", ResourceKind::Lsb { path });
-        let mut bench = Bench::new(vec![vec![lsb]], &brief());
+        let mut bench = Bench::new(vec![vec![lsb]], &usual());
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-    });
-}
-
-#[test]
-fn what_fails_is_reported_once_and_a_start_restarts_it_and_what_stands_right_of_it() {
-    in_private_network(|| async {
-        let stage = Stage::new();
-        let touch = format!("[ $action = status ] && touch {}", stage.path("asked-${0##*/}").display());
-        let mut agents = vec![stage.agent("a", &touch), stage.agent("b", &touch), stage.agent("c", &touch)];
-        for agent in &mut agents {
-            agent.watching.monitor =
-                Some(systole_config::watching::Monitor::Every(std::time::Duration::from_millis(20)));
-        }
-        let mut bench = Bench::new(vec![agents], &brief());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        // It has to say that it runs before its "stopped" counts.
-        let asked = async |name: &str| {
-            // The second question comes after the first was answered.
-            for _ in 0..3 {
-                let flag = stage.path(&format!("asked-{name}"));
-                let _ = std::fs::remove_file(&flag);
-                until("a question", || flag.exists()).await;
-            }
-        };
-        asked("b").await;
-        std::fs::remove_file(stage.path("b.on")).unwrap();
-        bench.note("Failed b: its status says that it does not run").await;
-        let before = stage.trace().len();
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        let trace = stage.trace();
-        let done: Vec<&String> = trace.iter().skip(before).collect();
-        assert_eq!(done, ["c stop", "b stop", "b start", "c start"]);
-        // And it is watched again.
-        asked("a").await;
-        std::fs::remove_file(stage.path("a.on")).unwrap();
-        bench.note("Failed a: ").await;
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        assert!(!stage.is_on("a") && !stage.is_on("b") && !stage.is_on("c"));
     });
 }

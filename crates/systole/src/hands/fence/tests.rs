@@ -5,7 +5,7 @@ mod programs;
 
 use super::switch::Power;
 use super::*;
-use crate::hands::testing::{LONG, configuration, until};
+use crate::hands::testing::{LONG, configuration, skip_time, until};
 use std::time::Duration;
 use systole_config::{SourceFile, Sources, Surroundings};
 use systole_core::Answer;
@@ -167,10 +167,20 @@ async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
     ] {
         let (plug, line) = plug().await;
         *plug.lock() = Plug { stuck: true, says, ..Plug::default() };
-        let deadline = if expected.contains("within") || expected.contains("OFF") { 1 } else { 60 };
-        let why = switch(&format!("{line} deadline={deadline}")).off().await.unwrap_err();
-        // On a busy machine the short deadline may come first.
-        assert!(why.contains(expected) || (deadline == 1 && why.contains("not done within")), "{says:?}: {why}");
+        let device = switch(&format!("{line} deadline=600"));
+        let called = |path: &str| plug.lock().calls.iter().any(|call| call.contains(path));
+        let (off, ()) = tokio::join!(device.off(), async {
+            if says == Some("") {
+                until("the request", || called(" /off")).await;
+                skip_time(Duration::from_secs(600)).await;
+            } else if says.is_none_or(|says| says.ends_with("OFFLINE")) {
+                // The state is polled for four fifths of the deadline.
+                until("the first poll", || called(" /is")).await;
+                skip_time(Duration::from_secs(480)).await;
+            }
+        });
+        let why = off.unwrap_err();
+        assert!(why.contains(expected), "{says:?}: {why}");
         assert!(!why.contains("hunter2"), "{why}");
     }
     let (plug, line) = plug().await;

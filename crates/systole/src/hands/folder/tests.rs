@@ -4,7 +4,7 @@
 use super::bucket::{KEYS, credentials, region_of};
 use super::*;
 use crate::hands::task::poll_until;
-use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, ip, skipped};
+use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, ip};
 use systole_config::Folder as Place;
 
 fn both(place: &Place, directory: &Path) -> [Folder; 2] {
@@ -85,7 +85,7 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
         assert!(alpha.ask(None).await.is_err());
         std::fs::remove_file(place.path().join("film")).unwrap();
         let before = alpha.ask(None).await.unwrap();
-        let Some(disk) = hanging_disk(place.path()) else { return };
+        let disk = hanging_disk(place.path());
         let shells = || {
             let line = |entry: std::fs::DirEntry| std::fs::read_to_string(entry.path().join("cmdline")).ok();
             let lines = std::fs::read_dir("/proc").unwrap().flatten().filter_map(line);
@@ -102,11 +102,15 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
     });
 }
 
+/// moto checks `If-None-Match` and stores the object in two steps, so its threads could both create the same key. S3 cannot.
+const MOTO_WITHOUT_THREADS: &str = "import moto.server as server; run = server.run_simple; \
+    server.run_simple = lambda *words, **options: run(*words, **{**options, 'threaded': False}); server.main([])";
+
 #[test]
 fn an_object_store_gives_each_number_away_once() {
     let moto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moto/bin/moto_server");
     if !moto.exists() {
-        return skipped("an object store: packaging/moto.sh has not installed moto");
+        systole_lab::skip("moto is not installed: run packaging/moto.sh");
     }
     in_private_network_for(Duration::from_secs(300), || async move {
         ip("link set lo up");
@@ -122,8 +126,9 @@ fn an_object_store_gives_each_number_away_once() {
         assert!(why().await.ends_with("systole witness setup"));
         std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
         assert!(why().await.contains("Failed to connect"));
-        let mut server = tokio::process::Command::new(moto);
+        let mut server = tokio::process::Command::new(moto.with_file_name("python3"));
         let _server = server
+            .args(["-c", MOTO_WITHOUT_THREADS])
             .stderr(std::process::Stdio::null())
             .stdout(std::process::Stdio::null())
             .kill_on_drop(true)

@@ -1,7 +1,7 @@
 //! Pages and programs that say yes, no, or nothing that could be understood.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::{Stage, cable, in_private_network, ip, write_script};
+use crate::hands::testing::{Stage, VirtualTime, cable, in_private_network, ip, write_script};
 use std::net::Ipv4Addr;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
@@ -24,6 +24,7 @@ async fn serve(listener: &TcpListener, with: &str) -> String {
 
 #[tokio::test]
 async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
+    let _time = VirtualTime::stopped();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     for (with, lead, said) in [
@@ -47,6 +48,7 @@ async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
 fn this_node_is_found_where_its_page_has_the_address_of_the_machine_alone() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::stopped();
         ip("addr add 10.9.0.77/24 dev left");
         let listener = TcpListener::bind("10.9.0.77:8008").await.unwrap();
         let page_url = url(8008);
@@ -57,6 +59,7 @@ fn this_node_is_found_where_its_page_has_the_address_of_the_machine_alone() {
 
 #[tokio::test]
 async fn a_program_says_it_as_grep_does_and_heart_hears_what_changes() {
+    let _time = VirtualTime::stopped();
     let stage = Stage::new();
     let path = stage.path("leads");
     write_script(&path, &format!("#!/bin/sh\nread code <{}\nexit $code\n", stage.path("code").display()));
@@ -68,6 +71,8 @@ async fn a_program_says_it_as_grep_does_and_heart_hears_what_changes() {
         let said = format!("{} gave exit code {code}", path.display());
         assert_eq!(reports.recv().await, Some(Report::News(Input::Followed { group, lead, said })));
         std::fs::write(stage.path("code"), next).unwrap();
+        // Timers are rounded up to a millisecond.
+        tokio::time::advance(PERIOD + Duration::from_millis(1)).await;
     }
     task.abort();
 }

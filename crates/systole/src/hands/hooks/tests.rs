@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::script::{judge, unused};
 use super::*;
-use crate::hands::testing::{LONG, configuration, until, write_script};
+use crate::hands::testing::{LONG, UNTIL_TIMEOUT_IS_ARMED, configuration, skip_time, until, write_script};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -81,10 +81,15 @@ async fn each_change_of_a_node_runs_the_script_once_with_checked_facts_only() {
 
 #[tokio::test]
 async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_runs() {
-    let script = "#!/bin/sh\n[ $HA_st = up ] || { echo $HA_st >$HA_DIR/ran; exit 3; }\nsleep 1000 & echo $! >$HA_DIR/pid; wait\n";
-    let mut place = place(script, Duration::from_millis(300));
+    let script = format!(
+        "#!/bin/sh\n[ $HA_st = up ] || {{ echo $HA_st >$HA_DIR/ran; exit 3; }}\n\
+         {UNTIL_TIMEOUT_IS_ARMED}; sleep 1000 & echo $! >$HA_DIR/pid; touch $HA_DIR/hangs; wait\n"
+    );
+    let mut place = place(&script, LONG);
     place.hooks.told(&state("beta", NodeState::Up));
     place.hooks.told(&state("beta", NodeState::Active));
+    until("it hangs", || place.dir.path().join("hangs").exists()).await;
+    skip_time(LONG).await;
     note(&mut place.notes, "did not end within").await;
     assert!(note(&mut place.notes, "exit code 3").await.starts_with("Warn"));
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
@@ -95,11 +100,11 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
 
 #[tokio::test]
 async fn the_end_does_not_wait_for_a_script_and_leaves_none() {
-    let mut place = place("#!/bin/sh\necho $$ >$HA_DIR/pid; exec sleep 1000\n", LONG);
+    let mut place = place("#!/bin/sh\necho $$ >$HA_DIR/pid; exec sleep 1000\n", 10 * LONG);
     place.hooks.told(&state("beta", NodeState::Dead));
     let file = place.dir.path().join("pid");
     until("the script runs", || std::fs::read_to_string(&file).is_ok_and(|text| text.ends_with('\n'))).await;
-    place.hooks.close(Duration::from_millis(50)).await;
+    tokio::time::timeout(LONG, place.hooks.close(Duration::from_millis(50))).await.expect("the end waits");
     let pid = std::fs::read_to_string(&file).unwrap();
     assert_eq!(crate::machine::family::Kin::of(pid.trim().parse().unwrap()), None);
 }

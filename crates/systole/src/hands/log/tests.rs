@@ -5,12 +5,13 @@ use super::line::{LINE_MAX, Line};
 use super::outlet::Warn;
 use super::{Log, limit, syslog};
 use crate::bridge::Level;
+use crate::hands::testing::{LONG, block_until};
 use crate::hands::tests::begin;
 use crate::text::clean;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use systole_core::{Event, LinkName, NodeName};
 use systole_sys::localtime::local_time;
 
@@ -95,7 +96,7 @@ fn logfile_gets_all_but_debug_and_debugfile_all() {
     log.say(Level::Info, "one");
     log.say(Level::Debug, "two");
     log.tell(1_795_368_774_000, &Event::LinkUp { node: beta(), link: LinkName("eth0".into()) });
-    log.close(Duration::from_secs(30));
+    log.close(LONG);
     let text = std::fs::read_to_string(&file).unwrap();
     assert_eq!(text.lines().count(), 2, "{text}");
     assert!(text.lines().next().unwrap().ends_with(" alpha heartbeat: [18]: info: one"), "{text}");
@@ -117,7 +118,7 @@ fn a_bad_target_is_named_once_and_the_others_go_on() {
     for n in 0..5 {
         log.say(Level::Info, &format!("line {n}"));
     }
-    log.close(Duration::from_secs(30));
+    log.close(LONG);
     assert_eq!(std::fs::read_to_string(&good).unwrap().lines().count(), 5);
     let mut warnings = warnings.lock().unwrap().clone();
     warnings.sort();
@@ -133,7 +134,7 @@ fn a_full_disk_is_a_warning() {
     let (mut log, warnings) = open(dir.path(), full, Path::new("/nonexistent"));
     log.say(Level::Info, "one");
     log.say(Level::Info, "two");
-    log.close(Duration::from_secs(30));
+    log.close(LONG);
     let warnings = warnings.lock().unwrap().clone();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].contains("No space left"), "{warnings:?}");
@@ -152,9 +153,10 @@ fn a_rotated_logfile_is_followed() {
 }
 
 fn received(socket: &UnixDatagram) -> String {
-    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    let mut bytes = [0; 4096];
-    let n = socket.recv(&mut bytes).unwrap();
+    // A read with a timeout would fail on the signals of other tests.
+    socket.set_nonblocking(true).unwrap();
+    let (mut bytes, mut n) = ([0; 4096], 0);
+    block_until("a datagram arrives", || socket.recv(&mut bytes).map(|length| n = length).is_ok());
     String::from_utf8(bytes[..n].to_vec()).unwrap()
 }
 
@@ -169,6 +171,8 @@ fn syslog_gets_datagrams_and_its_restart_loses_only_what_came_meanwhile() {
     let expected = format!("<134>{} heartbeat: [18]: info: one", line("").stamp());
     assert_eq!(received(&socket), expected);
     drop(socket);
+    // A process that another test is starting holds a copy of the socket until its exec.
+    block_until("the socket is closed", || UnixDatagram::unbound().unwrap().connect(&path).is_err());
     std::fs::remove_file(&path).unwrap();
     assert!(write("two").is_err());
     let socket = UnixDatagram::bind(&path).unwrap();
@@ -201,15 +205,12 @@ fn lost_lines_are_counted_when_the_target_is_back() {
     let facility = |begin: &mut crate::bridge::Begin| begin.configuration.logging.facility = Some("daemon".into());
     let (mut log, warnings) = open(dir.path(), facility, &dev_log);
     log.say(Level::Info, "lost");
-    let until = Instant::now() + Duration::from_secs(30);
-    while warnings.lock().unwrap().is_empty() && Instant::now() < until {
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    block_until("the loss is reported", || !warnings.lock().unwrap().is_empty());
     let socket = UnixDatagram::bind(&dev_log).unwrap();
     log.say(Level::Info, "back");
     assert!(received(&socket).ends_with("info: back"));
     assert!(received(&socket).ends_with("WARN: 1 earlier log line could not be written here"));
-    log.close(Duration::from_secs(30));
+    log.close(LONG);
 }
 
 #[test]

@@ -69,7 +69,7 @@ struct Rivals {
 
 impl Rivals {
     fn each_second(&mut self, addresses: &Addresses, claims: &mut Claims) {
-        let (reporter, now) = (&addresses.reporter, Instant::now());
+        let (reporter, now) = (&addresses.reporter, tick::now());
         self.seconds = self.seconds.wrapping_add(1);
         if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
             self.held = addresses.held.keys().copied().collect();
@@ -131,7 +131,7 @@ impl Ear {
     }
 
     fn listen(&mut self, addresses: &mut Addresses, claims: &mut Claims) {
-        let (index, now) = (self.asker.segment.interface.index, Instant::now());
+        let (index, now) = (self.asker.segment.interface.index, tick::now());
         for heard in self.asker.claims() {
             let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.runs(heard.ip);
             if self.asker.decoys.contains(&heard.ip) {

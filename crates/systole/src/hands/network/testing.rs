@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::Network;
-use crate::hands::testing::ip;
+use crate::hands::testing::{block_until, ip};
 use crate::hands::work::Report;
 use std::process::{Child, Command, Stdio};
 use systole_config::address::AddressSpec;
@@ -36,10 +36,19 @@ impl Far {
         std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
         ip(&format!("link set right netns {}", far.0.id()));
         far.run("ip link set lo up; ip link set right up");
-        for address in addresses {
-            far.run(&format!("ip addr add {address} dev right {}", if address.contains(':') { "nodad" } else { "" }));
-        }
+        // Until then the kernel drops frames silently.
+        block_until("both ends are up", || {
+            ip("-o link show left").contains("state UP") && far.run("ip -o link show right").contains("state UP")
+        });
+        addresses.iter().for_each(|address| far.add(address));
         far
+    }
+
+    /// Adds an address with its prefix length, and blocks until the kernel answers for it. For IPv6 that is deferred work.
+    pub fn add(&self, address: &str) {
+        self.run(&format!("ip addr add {address} dev right {}", if address.contains(':') { "nodad" } else { "" }));
+        let local_route = format!("local {} ", address.split('/').next().unwrap());
+        block_until("the address is in use", || self.run("ip route show table all").contains(&local_route));
     }
 
     pub fn run(&self, line: &str) -> String {

@@ -1,11 +1,13 @@
 //! Tests of `network`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, ip, until};
+use crate::hands::testing::{Bench, LIFETIME_S, Stage, VirtualTime, address, block_until, cable, in_private_network};
+use crate::hands::testing::{ip, set_far_end, until};
 use crate::hands::work::{Report, Work};
 use crate::protocol::decision::Mark;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 use systole_core::{Condition, Input, JobId, JobKind, Outcome};
 
 #[test]
@@ -133,13 +135,10 @@ impl Ear {
         Ear(socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(arp)).unwrap())
     }
 
-    /// Until each of two addresses was told in both ways.
-    async fn hear_round(&self, what: &str, heard: &mut Vec<(u8, [u8; 4])>) {
-        until(&format!("announced {what}"), || {
-            heard.extend(self.heard());
-            heard.len() >= 4
-        })
-        .await;
+    /// The announcements since the last call, up to `after_ms` of virtual time from now.
+    async fn heard_after(&self, after_ms: u64) -> Vec<(u8, [u8; 4])> {
+        tokio::time::sleep(Duration::from_millis(after_ms)).await;
+        self.heard()
     }
 
     /// Operation (1 request, 2 reply) and address of each gratuitous one so far. The watch for rivals asks too, and this
@@ -164,31 +163,28 @@ impl Ear {
 fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let ear = Ear::open();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
         let mut bench = Bench::new(vec![group], &Surroundings::default());
         // Each address once before any a second time: the last of many shall not wait for the replies of the others.
         let round = [(1, [10, 9, 0, 7]), (1, [10, 9, 0, 8]), (2, [10, 9, 0, 7]), (2, [10, 9, 0, 8])];
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        // A busy machine may deliver a round late, or the next one with it.
-        let mut heard = Vec::new();
+        assert_eq!(ear.heard_after(100).await, round, "at once");
+        assert_eq!(ear.heard_after(800).await, []);
         // Where there is no room for both forms, the other one is said the next time.
         let [a, b, c, d] = round;
-        for (what, round) in [("at once", round), ("again by itself", [c, d, a, b])] {
-            ear.hear_round(what, &mut heard).await;
-            assert_eq!(heard.drain(..4).collect::<Vec<_>>(), round, "{what}");
-        }
+        assert_eq!(ear.heard_after(200).await, [c, d, a, b], "again by itself");
         assert_eq!(bench.work(0, JobKind::Announce).await, Outcome::Done);
-        ear.hear_round("when asked to", &mut heard).await;
-        assert_eq!(heard.drain(..4).collect::<Vec<_>>(), round, "when asked to");
-        ip("link set right down");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        ip("link set right up");
-        ear.hear_round("when the cable is back", &mut heard).await;
+        // The next repetition is due 5 s after the start. The pause lets the ARP rate limit recover.
+        assert_eq!(ear.heard_after(1100).await, round, "when asked to");
+        set_far_end(false);
+        set_far_end(true);
+        assert_eq!(ear.heard_after(100).await, [c, d, a, b], "when the cable is back");
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         ear.heard();
         assert_eq!(bench.work(0, JobKind::Announce).await, Outcome::Done);
-        assert_eq!(ear.heard(), [], "nobody announces what is not there");
+        assert_eq!(ear.heard_after(100).await, [], "nobody announces what is not there");
     });
 }
 
@@ -200,11 +196,13 @@ fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
         let (groups, now_ns) = (bench.groups.clone(), systole_sys::wait::monotonic_ns);
         let there = || ip("-o addr show dev left").contains("10.9.0.7");
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        // Two of its eight seconds are left, and this thread does nothing else until they are over.
-        bench.executor.keep(&groups, now_ns() - 5_400_000_000);
-        while there() {
-            std::thread::sleep(std::time::Duration::from_millis(50));
-        }
+        // Two seconds of its lifetime are left, and this thread does nothing else until they are over. A renewal that a stall has
+        // delayed beyond them is not written.
+        block_until("the lifetime is short", || {
+            bench.executor.keep(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
+            !ip("-o addr show dev left to 10.9.0.7").contains("valid_lft 5")
+        });
+        block_until("the address expires", || !there());
         bench.executor.keep(&groups, now_ns());
         bench.note("10.9.0.7 ").await;
         assert!(bench.notes.iter().any(|note| note.contains("too busy to renew it")) && there(), "{:?}", bench.notes);
@@ -215,6 +213,7 @@ fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
 fn a_removed_address_is_put_back_and_a_fight_is_told() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let mut bench =
             Bench::new(vec![vec![address("10.9.0.7/24/left:0"), address("fd09::7/64/left")]], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
@@ -233,6 +232,8 @@ fn a_removed_address_is_put_back_and_a_fight_is_told() {
         ip("addr del 10.9.0.7/24 dev left");
         bench.note("another program fights").await;
         assert!(!there("10.9.0.7"));
+        tokio::time::sleep(Duration::from_millis(9500)).await;
+        assert!(!there("10.9.0.7"), "the pause is 10 s");
         until("after the pause the address is back", || there("10.9.0.7")).await;
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert!(!there("10.9.0.7") && !there("fd09::7"));
@@ -248,7 +249,7 @@ fn when_heart_is_gone_addresses_go_before_a_slow_stop_ends() {
         let group = vec![address("10.9.0.7/24/left"), stage.agent("slow", &slow)];
         let mut bench = Bench::new(vec![group], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        bench.executor.release_everything().await;
+        assert!(bench.executor.release_everything().await);
         let seen = std::fs::read_to_string(stage.path("seen")).unwrap();
         assert!(seen.contains("10.9.0.1") && !seen.contains("10.9.0.7"), "{seen}");
         assert!(!stage.is_on("slow"));
@@ -259,37 +260,32 @@ fn when_heart_is_gone_addresses_go_before_a_slow_stop_ends() {
 fn what_is_found_running_is_announced_again_once_heart_says_that_it_is_ours() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         ip("addr add 10.9.0.7/24 dev left");
         let ear = Ear::open();
         let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &Surroundings::default());
         let found = bench.executor.inspect_all().await;
         assert_eq!(found, [(bench.groups[0], Condition::Running)]);
-        ip("link set right down");
-        ip("link set right up");
-        tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        set_far_end(false);
+        set_far_end(true);
+        tokio::time::sleep(Duration::from_millis(300)).await;
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
         ear.heard();
         let groups = bench.groups.clone();
         bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
-        let mut heard = Vec::new();
         // The link that came back has rounds of its own, one of them between these two.
-        for what in ["at once", "for the link", "a second later"] {
-            until(what, || {
-                heard.extend(ear.heard());
-                heard.len() >= 2
-            })
-            .await;
+        for (what, after_ms) in [("at once", 100), ("for the link", 750), ("a second later", 300)] {
             // In both forms; which is first changes from time to time.
-            let mut both: Vec<_> = heard.drain(..2).collect();
+            let mut both = ear.heard_after(after_ms).await;
             both.sort_unstable();
             assert_eq!(both, [(1, [10, 9, 0, 7]), (2, [10, 9, 0, 7])], "{what}");
         }
         // Said again it begins nothing anew.
         bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
-        assert_eq!(ear.heard(), []);
+        assert_eq!(ear.heard_after(100).await, []);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
-        assert_eq!(ear.heard(), []);
+        assert_eq!(ear.heard_after(100).await, []);
     });
 }
 
@@ -327,17 +323,17 @@ fn an_address_that_the_kernel_calls_a_duplicate_is_added_anew_once() {
 fn what_was_found_is_not_put_back_before_heart_says_so() {
     in_private_network(|| async {
         cable();
-        let (network, _) = super::testing::node(Some(9));
+        let (network, mut reports) = super::testing::node(Some(LIFETIME_S));
         let specs = [super::testing::spec("10.9.0.7/24/left")];
         let _watchers = network.watch(vec![], vec![], |_| None);
-        ip("addr add 10.9.0.7/24 dev left valid_lft 30 preferred_lft 30");
+        // The watcher of addresses reports this when it has subscribed to the kernel's events.
+        while !matches!(reports.recv().await.unwrap(), Report::Mended(_)) {}
+        ip("addr add 10.9.0.7/24 dev left valid_lft 600 preferred_lft 600");
         network.addresses.lock().adopt(&specs);
         let there = || ip("-4 -o addr show dev left").contains("10.9.0.7/");
         ip("addr del 10.9.0.7/24 dev left");
-        // The watcher has seen this, and so what came before it.
-        ip("link set left down");
-        ip("link set left up");
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let logged = |line: &String| line.starts_with("10.9.0.7 is gone");
+        until("the watcher has seen it", || super::testing::logged(&mut reports).iter().any(logged)).await;
         assert!(!there(), "nobody has the right to it");
         network.addresses.lock().renew(&specs, systole_sys::wait::monotonic_ns());
         until("it is ours", there).await;

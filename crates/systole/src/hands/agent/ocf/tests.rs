@@ -39,7 +39,9 @@ fn ocf(agent: &str, arguments: &str) -> Resource {
 }
 
 fn fresh(place: &str) {
-    assert!(std::path::Path::new(place).exists(), "this test needs {place} (apt install resource-agents)");
+    if !std::path::Path::new("/usr/lib/ocf/lib/heartbeat/ocf-shellfuncs").exists() {
+        systole_lab::skip("resource-agents is not installed");
+    }
     mount("tmpfs", place, "tmpfs", MountFlags::empty(), None::<&std::ffi::CStr>).unwrap();
 }
 

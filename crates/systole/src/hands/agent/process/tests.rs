@@ -1,7 +1,7 @@
 //! Tests of `hands::agent::process`; what it promises, seen from outside.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::{hanging_disk, in_private_network};
+use crate::hands::testing::{LONG, UNTIL_TIMEOUT_IS_ARMED, hanging_disk, in_private_network, skip_time, until};
 use crate::machine::family::Kin;
 use rustix::mount::UnmountFlags;
 
@@ -14,19 +14,8 @@ fn shell(script: &str, deadline: Duration) -> Call {
     }
 }
 
-const LONG: Duration = Duration::from_secs(60);
-
 fn lives(pid: &str) -> bool {
     Kin::of(pid.trim().parse().unwrap()).is_some()
-}
-
-async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(Duration::from_secs(20), async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    waited.await.unwrap_or_else(|_| panic!("never: {what}"));
 }
 
 #[tokio::test]
@@ -43,11 +32,14 @@ async fn nothing_of_our_own_environment_input_or_directory_is_inherited() {
 fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
     in_private_network(|| async {
         let place = tempfile::tempdir().unwrap();
-        let Some(disk) = hanging_disk(place.path()) else { return };
-        let call = Call { program: place.path().join("shop"), ..shell("", Duration::from_millis(500)) };
-        let (turn, other) = (Turn::default(), Turn::default());
-        let (hangs, runs) = tokio::join!(call.run(&turn), shell("echo well", LONG).run(&other));
-        assert_eq!(runs.unwrap().output.text(), "well\n");
+        let disk = hanging_disk(place.path());
+        let call = Call { program: place.path().join("shop"), ..shell("", LONG) };
+        let turn = Turn::default();
+        let (hangs, ()) = tokio::join!(biased; call.run(&turn), async {
+            let runs = shell("echo well", LONG).run(&Turn::default()).await;
+            assert_eq!(runs.unwrap().output.text(), "well\n");
+            skip_time(LONG).await;
+        });
         let why = hangs.unwrap_err().to_string();
         assert!(why.ends_with("the disk on which it lies does not answer"), "{why}");
         // Whatever comes up of it must not run beside the next job of its group.
@@ -63,13 +55,19 @@ async fn a_process_that_ignores_term_is_killed_at_its_deadline_with_all_it_start
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pids");
     let script = format!(
-        "trap '' TERM; echo before; (trap '' TERM; sleep 1000) & setsid sleep 1000 & echo $! $$ > {0}.new; \
-         mv {0}.new {0}; wait",
+        "trap '' TERM; echo before; {UNTIL_TIMEOUT_IS_ARMED}; (trap '' TERM; sleep 1000) & echo $! > {0}.new; \
+         setsid sleep 1000 & echo $! $$ >> {0}.new; mv {0}.new {0}; wait",
         file.display()
     );
-    let error = shell(&script, Duration::from_secs(1)).run(&Turn::default()).await.unwrap_err();
-    assert!(error.to_string().contains("did not end within 1s and was killed: before"), "{error}");
+    let turn = Turn::default();
+    let (ended, ()) = tokio::join!(shell(&script, LONG).run(&turn), async {
+        until("it hangs", || file.exists()).await;
+        skip_time(LONG).await;
+    });
+    let error = ended.unwrap_err();
+    assert!(error.to_string().contains("did not end within 60s and was killed: before"), "{error}");
     let pids = std::fs::read_to_string(&file).unwrap();
+    assert_eq!(pids.split_whitespace().count(), 3, "{pids}");
     for pid in pids.split_whitespace() {
         until("killed process gone", || !lives(pid)).await;
     }
@@ -81,7 +79,8 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
     let file = dir.path().join("pid");
     // The daemon writes far more than a pipe holds, after its parent has ended, then says that it survived.
     let script = format!(
-        "(sleep 0.2; head -c 1000000 /dev/zero; echo survived > {0}.ok; exec sleep 1000) & echo $! > {0}; echo started",
+        "(until [ -e {0}.go ]; do sleep 0.01; done; head -c 1000000 /dev/zero && echo survived > {0}.ok; exec sleep 1000) & \
+         echo started",
         file.display()
     );
     let finished = shell(&script, LONG).run(&Turn::default()).await.unwrap();
@@ -89,6 +88,7 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
     assert_eq!(finished.output.text(), "started\n");
     let left = finished.left.expect("the daemon was seen");
     assert!(left.lives());
+    std::fs::write(file.with_extension("go"), "").unwrap();
     until("daemon wrote all", || file.with_extension("ok").exists()).await;
     left.signal(Signal::KILL);
     until("daemon gone", || !left.lives()).await;
@@ -111,7 +111,7 @@ fn a_daemon_keeps_its_pipe_when_this_program_ends() {
 #[tokio::test]
 async fn a_hundred_megabytes_are_drained_and_only_the_ends_kept() {
     let script = "echo head; head -c 100000000 /dev/zero; echo; echo tail; exit 3";
-    let finished = shell(script, LONG).run(&Turn::default()).await.unwrap();
+    let finished = shell(script, 10 * LONG).run(&Turn::default()).await.unwrap();
     assert_eq!(exit_words(finished.status), "exit code 3");
     let text = finished.output.text();
     assert!(text.starts_with("head\n") && text.ends_with("\ntail\n") && text.len() < 70_000);

@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::agent::Limits;
 use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, Stage, in_private_network, resource, until, write_script};
+use crate::hands::testing::{Bench, LONG, LONG_LIMITS, Stage, UNTIL_TIMEOUT_IS_ARMED, in_private_network, resource};
+use crate::hands::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
 use systole_config::watching::Monitor;
 use systole_config::{Resource, ResourceKind};
@@ -10,9 +11,13 @@ use systole_core::{Condition, JobKind, Outcome};
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-fn brief() -> Surroundings {
-    let limits = Limits { start: MS(2000), stop: MS(2000), monitor: MS(500) };
-    Surroundings { limits: Some(limits), ..Surroundings::default() }
+fn usual() -> Surroundings {
+    with_limits(LONG_LIMITS)
+}
+
+/// For tests in virtual time, which wait these limits out.
+fn short_limits() -> Surroundings {
+    with_limits(Limits { start: MS(2000), stop: MS(2000), monitor: MS(500) })
 }
 
 /// A script that writes down by what word it was called, and goes on with `rest`.
@@ -36,7 +41,7 @@ fn a_script_that_ends_well_whatever_it_is_asked_is_started_and_stopped() {
         for kind in kinds {
             let _ = std::fs::remove_file(stage.path("calls"));
             let floatip = resource("floatip", kind(script(&stage, "floatip", "exit 0")));
-            let mut bench = Bench::new(vec![vec![floatip]], &brief());
+            let mut bench = Bench::new(vec![vec![floatip]], &usual());
             assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
@@ -68,7 +73,7 @@ fn a_script_that_does_its_work_when_it_is_asked_is_not_asked_while_others_run() 
         let deaf = stage.path("deaf");
         write_script(&deaf, &format!("#!/bin/sh\n{kill}\n"));
         for killer in [script(&stage, "killer", &kill), deaf] {
-            let mut bench = Bench::new(vec![killer_and_shop(&stage, killer)], &brief());
+            let mut bench = Bench::new(vec![killer_and_shop(&stage, killer)], &usual());
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             bench.note("killer: its status does not say whether it runs; it is not watched").await;
             let before = calls(&stage);
@@ -93,7 +98,7 @@ fn a_script_that_says_nothing_but_running_is_watched() {
         );
         let mut quiet = resource("quiet", ResourceKind::ResourceD { path: script(&stage, "quiet", &rest) });
         quiet.watching.monitor = Some(Monitor::Every(MS(20)));
-        let mut bench = Bench::new(vec![vec![quiet]], &brief());
+        let mut bench = Bench::new(vec![vec![quiet]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let asked = calls(&stage).len();
         until("it is asked on", || calls(&stage).len() > asked + 3).await;
@@ -115,7 +120,8 @@ fn what_is_on_its_way_is_waited_for_and_not_for_ever() {
         );
         let mut slow = resource("slow", ResourceKind::Lsb { path: script(&stage, "slow.sh", &rest) });
         slow.watching.monitor = Some(Monitor::Every(MS(20)));
-        let mut bench = Bench::new(vec![vec![slow]], &brief());
+        let mut bench = Bench::new(vec![vec![slow]], &short_limits());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         std::fs::write(stage.path("slow"), "").unwrap();
         let asked = calls(&stage).len();
@@ -138,7 +144,8 @@ fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
         );
         std::fs::write(&tool, "").unwrap();
         let disk = resource("Disk", ResourceKind::ResourceD { path: script(&stage, "Disk", &rest) });
-        let mut bench = Bench::new(vec![vec![disk]], &brief());
+        let mut bench = Bench::new(vec![vec![disk]], &short_limits());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         std::fs::remove_file(&tool).unwrap();
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
@@ -155,10 +162,9 @@ fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
 fn what_does_not_answer_in_time_does_not_count_as_running() {
     in_private_network(|| async {
         let path = std::path::PathBuf::from("/etc/ha.d/resource.d/Delay");
-        assert!(path.exists(), "this test needs Heartbeat's own scripts (apt install heartbeat)");
+        systole_lab::require_program(path.to_str().unwrap());
         // Its `status` sleeps for half a minute; its `stop` for a second, and whatever a busy machine adds.
-        let limits = Limits { stop: MS(60_000), start: MS(60_000), monitor: MS(500) };
-        let around = Surroundings { limits: Some(limits), ..Surroundings::default() };
+        let around = with_limits(Limits { monitor: MS(500), ..LONG_LIMITS });
         let mut bench = Bench::new(vec![vec![resource("Delay::1::1", ResourceKind::ResourceD { path })]], &around);
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
@@ -170,11 +176,17 @@ fn what_does_not_answer_in_time_does_not_count_as_running() {
 fn a_limit_that_ends_something_names_the_word_that_changes_it() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut slow = stage.agent("db", "[ $action = start ] && sleep 1000");
-        slow.watching.start = Some(MS(300));
+        let hangs = stage.path("hangs");
+        let hang =
+            format!("[ $action = start ] && {{ {UNTIL_TIMEOUT_IS_ARMED}; touch {}; sleep 1000; }}", hangs.display());
+        let mut slow = stage.agent("db", &hang);
+        slow.watching.start = Some(LONG);
         let mut bench = Bench::new(vec![vec![slow]], &Surroundings::default());
-        let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
-        assert!(why.ends_with("if it needs longer, write below its line in haresources: #@ db: start=2s"), "{why}");
+        bench.begin(0, JobKind::Start);
+        until("it hangs", || hangs.exists()).await;
+        skip_time(LONG).await;
+        let (_, Outcome::Failed { why }) = bench.next_done().await else { panic!("it started") };
+        assert!(why.ends_with("if it needs longer, write below its line in haresources: #@ db: start=120s"), "{why}");
     });
 }
 
@@ -182,7 +194,8 @@ fn a_limit_that_ends_something_names_the_word_that_changes_it() {
 fn what_could_not_be_stopped_is_looked_at_until_it_has_ended() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![vec![stage.agent("hard", "[ $action = stop ] && exit 4")]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("hard", "[ $action = stop ] && exit 4")]], &short_limits());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert!(matches!(bench.work(0, JobKind::Stop).await, Outcome::Stuck { .. }));
         std::fs::remove_file(stage.path("hard.on")).unwrap();
@@ -198,7 +211,7 @@ fn what_somebody_else_has_started_meanwhile_is_taken_as_it_is() {
             "[ $action = start ] && {{ touch {}; echo Address already in use; exit 1; }}",
             stage.path("web.on").display()
         );
-        let mut bench = Bench::new(vec![vec![stage.agent("web", &taken)]], &brief());
+        let mut bench = Bench::new(vec![vec![stage.agent("web", &taken)]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert!(stage.is_on("web"));
         bench.note("Address already in use; but it runs, and is taken as it is").await;

@@ -62,6 +62,7 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
         assert!(mounts("Filesystem::/dev/null::/etc/passwd::ext4").await.unwrap_err().contains("is no directory"));
 
         let place = "/usr/lib/ocf/resource.d/heartbeat";
+        systole_lab::require_program(&format!("{place}/Dummy"));
         mount("tmpfs", place, "tmpfs", MountFlags::empty(), None::<&std::ffi::CStr>).unwrap();
         let agent = "#!/bin/sh\n[ \"$1\" = validate-all ] || exit 0\n\
                      echo \"Setup problem: couldn't find command: mytool in $OCF_RESKEY_dir\"; exit $OCF_RESKEY_code\n";

@@ -1,6 +1,8 @@
 //! With a real systemd in private namespaces; its bus is reached through /proc.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
+use crate::hands::testing::{LONG, skip_time, until};
+use std::sync::Arc;
 use std::time::Duration;
 use throwaway::Throwaway;
 
@@ -19,9 +21,13 @@ const UNITS: [(&str, &str); 5] = [
     ("bad.service", "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/bin/false\n"),
     (
         "hung.service",
-        "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nTimeoutStopSec=1\nExecStart=/bin/sleep infinity\n",
+        "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nTimeoutSec=infinity\nExecStart=/bin/sleep infinity\n",
     ),
-    ("crash.service", "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nExecStart=/bin/sleep 0.2\n"),
+    (
+        "crash.service",
+        "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\n\
+         ExecStart=/bin/sh -c 'until [ -e /run/crash ]; do sleep 0.05; done'\n",
+    ),
 ];
 
 /// Where the driver below is seen by units.
@@ -34,7 +40,7 @@ const HANDING_OVER: [(&str, &str); 5] = [
     (
         "ours.service",
         "[Unit]\nDefaultDependencies=no\nPartOf=all.target\nAfter=managed.service\nRequires=managed.service\n\
-         [Service]\nEnvironment=SYSTOLE_TEST_STOPS=managed\nExecStart=/bin/sleep infinity\nTimeoutStopSec=30\n\
+         [Service]\nEnvironment=SYSTOLE_TEST_STOPS=managed\nExecStart=/bin/sleep infinity\nTimeoutStopSec=120\n\
          ExecStop=/usr/local/bin/driver --exact @\n",
     ),
     (
@@ -64,9 +70,34 @@ fn bus(systemd: &Throwaway) -> Bus {
     Bus::below(systemd.path("/"))
 }
 
-/// Its end, whatever is told of it before.
-async fn end_of(unit: &Unit) -> String {
-    unit.ended(Limits::default().monitor, &|_| {}).await
+/// Watches a unit in a task that returns how it ended. Returns once the watch has seen the unit.
+async fn watch(unit: &Arc<Unit>) -> tokio::task::JoinHandle<String> {
+    let (unit, (seen, mut first)) = (Arc::clone(unit), tokio::sync::mpsc::unbounded_channel());
+    let watch = tokio::spawn(async move { unit.ended(LONG, &move |_| _ = seen.send(())).await });
+    tokio::time::timeout(LONG, first.recv()).await.expect("the watch did not begin").expect("the unit had ended");
+    watch
+}
+
+async fn end_of(watch: tokio::task::JoinHandle<String>) -> String {
+    tokio::time::timeout(LONG, watch).await.expect("its end was not seen").unwrap()
+}
+
+async fn until_state(unit: &Unit, wanted: impl Fn(&State) -> bool) {
+    let seen = async {
+        while !wanted(&unit.status(&Limits::default()).await) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(LONG, seen).await.expect("the unit never reached that state");
+}
+
+/// Kills the main process of a unit, and waits until systemd runs another one.
+async fn kill_and_await_restart(systemd: &Throwaway, unit: &Unit) {
+    let killed = main_pid(systemd, &unit.name);
+    assert!(systemd.run(&["systemctl", "kill", "-sKILL", "--kill-who=main", &unit.name]).status.success());
+    until("systemd starts it again", || ![killed.as_str(), "0"].contains(&main_pid(systemd, &unit.name).as_str()))
+        .await;
+    until_state(unit, |state| *state == State::Running).await;
 }
 
 #[tokio::test]
@@ -97,21 +128,20 @@ async fn units_start_stop_and_fail_as_systemd_says() {
     assert!(start("nosuch").await.unwrap_err().contains("nosuch.service not found"));
     assert_eq!((status("nosuch").await, stop("nosuch").await), (State::Stopped, Ok(())));
 
-    let brief = Limits { start: Duration::from_millis(500), ..limits };
-    let why = unit("hung").act(Action::Start, &brief).await.unwrap_err().why;
-    assert_eq!(why, "start of hung.service failed: no result within 500ms");
+    let (hung, one_minute) = (unit("hung"), Limits { start: LONG, ..limits });
+    let (ended, ()) = tokio::join!(hung.act(Action::Start, &one_minute), async {
+        until_state(&hung, |state| matches!(state, State::Halfway(_))).await;
+        skip_time(LONG).await;
+    });
+    assert_eq!(ended.unwrap_err().why, "start of hung.service failed: no result within 60s");
     assert!(matches!(status("hung").await, State::Halfway(_)), "it is still on its way");
     assert_eq!(stop("hung").await, Ok(()));
     assert_eq!(status("hung").await, State::Stopped);
 
     assert_eq!(start("crash").await, Ok(()));
-    let crash = unit("crash");
-    let ends = async {
-        while crash.status(&limits).await != State::Stopped {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), ends).await.expect("its end was not seen");
+    assert_eq!(status("crash").await, State::Running);
+    std::fs::write(systemd.path("/run/crash"), "").unwrap();
+    until_state(&unit("crash"), |state| *state == State::Stopped).await;
 }
 
 #[tokio::test]
@@ -127,7 +157,7 @@ async fn a_machine_without_systemd_says_so() {
 
 #[tokio::test]
 async fn what_runs_here_is_stopped_while_our_own_unit_is_being_stopped() {
-    let limits = Limits { stop: Duration::from_secs(20), ..Limits::default() };
+    let limits = Limits { stop: LONG, ..Limits::default() };
     if let Some(name) = std::env::var_os("SYSTOLE_TEST_STOPS") {
         let unit = Unit::new(name.to_str().unwrap(), Bus::below("/".into()));
         let ended = match unit.act(Action::Stop, &limits).await {
@@ -179,7 +209,7 @@ async fn at_shutdown_a_process_outside_any_unit_waits_for_nobody_either() {
     ]);
     let bus = bus(&systemd);
     let unit = |name: &str| Unit::new(name, bus.clone());
-    let limits = Limits { stop: Duration::from_secs(20), ..Limits::default() };
+    let limits = Limits { stop: LONG, ..Limits::default() };
     for name in ["managed", "ours"] {
         unit(name).act(Action::Start, &limits).await.unwrap();
     }
@@ -194,11 +224,7 @@ async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
     let systemd = boot(&UNITS);
     let bus = bus(&systemd);
     let limits = Limits::default();
-    let unit = Unit::new("plain", bus.clone());
-    let watched = || {
-        let unit = Unit::new("plain", bus.clone());
-        tokio::spawn(async move { end_of(&unit).await })
-    };
+    let unit = Arc::new(Unit::new("plain", bus));
     for (words, wanted) in [
         (
             ["systemctl", "kill", "-sKILL", "plain"],
@@ -207,13 +233,12 @@ async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
         (["systemctl", "stop", "--", "plain"], "plain.service was stopped, and not by this program"),
     ] {
         unit.act(Action::Start, &limits).await.unwrap();
-        let watch = watched();
+        let watch = watch(&unit).await;
         assert!(systemd.run(&["systemctl", "restart", "plain"]).status.success());
         assert_eq!(unit.status(&limits).await, State::Running);
         assert!(!watch.is_finished(), "a restart by hand is no failure");
         assert!(systemd.run(&words).status.success());
-        let why = tokio::time::timeout(Duration::from_secs(20), watch).await.expect("its end was not seen").unwrap();
-        assert_eq!(why, wanted);
+        assert_eq!(end_of(watch).await, wanted);
     }
 }
 
@@ -221,40 +246,28 @@ async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
 async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_again_has_not_ended() {
     let unit_of = |rest: &str| format!("[Unit]\nDefaultDependencies=no\n[Service]\n{rest}");
     let hangs = unit_of(
-        "Type=notify\nNotifyAccess=all\nWatchdogSec=1\n\
-         ExecStart=/bin/sh -c 'systemd-notify --ready WATCHDOG=1; exec sleep infinity'\n",
+        "Type=notify\nNotifyAccess=all\nWatchdogSec=1h\nExecStart=/bin/sh -c 'systemd-notify --ready; \
+         until [ -e /run/hang ]; do sleep 0.05; done; systemd-notify WATCHDOG=trigger; exec sleep infinity'\n",
     );
     let returns = unit_of("Type=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep infinity\n");
     let systemd = boot(&[("hangs.service", &hangs), ("returns.service", &returns)]);
     let bus = bus(&systemd);
     let limits = Limits::default();
-    let unit = |name: &str| Unit::new(name, bus.clone());
-
-    let returning = unit("returns");
-    returning.act(Action::Start, &limits).await.unwrap();
-    let first = main_pid(&systemd, "returns");
-    let mut watch = tokio::spawn({
-        let unit = unit("returns");
-        async move { end_of(&unit).await }
-    });
+    let unit = |name: &str| Arc::new(Unit::new(name, bus.clone()));
 
     let hanging = unit("hangs");
     hanging.act(Action::Start, &limits).await.unwrap();
-    let why = tokio::time::timeout(Duration::from_secs(20), end_of(&hanging)).await.expect("its end was not seen");
-    assert_eq!(why, "hangs.service has ended: watchdog (see: systemctl status hangs.service)");
+    let watched = watch(&hanging).await;
+    std::fs::write(systemd.path("/run/hang"), "").unwrap();
+    assert_eq!(end_of(watched).await, "hangs.service has ended: watchdog (see: systemctl status hangs.service)");
 
-    assert!(systemd.run(&["systemctl", "kill", "-sKILL", "returns"]).status.success());
-    let returns = async {
-        while [first.as_str(), "0"].contains(&main_pid(&systemd, "returns").as_str())
-            || returning.status(&limits).await != State::Running
-        {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), returns).await.expect("systemd did not start it again");
-    let ended = tokio::time::timeout(Duration::from_secs(1), &mut watch).await;
-    assert!(ended.is_err(), "it is systemd's to restart it: {ended:?}");
-    watch.abort();
+    let returning = unit("returns");
+    returning.act(Action::Start, &limits).await.unwrap();
+    let watched = watch(&returning).await;
+    kill_and_await_restart(&systemd, &returning).await;
+    // A watch that had taken the kill for the end would give that as its reason.
+    assert!(systemd.run(&["systemctl", "stop", "returns"]).status.success());
+    assert_eq!(end_of(watched).await, "returns.service was stopped, and not by this program");
 }
 
 fn main_pid(systemd: &Throwaway, unit: &str) -> String {
@@ -282,16 +295,22 @@ async fn a_start_that_a_condition_forbids_is_none() {
 
 #[tokio::test]
 async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
-    // Slower than systemd's own limit of starts.
+    // Without systemd's own limit of starts.
     let unit = "[Unit]\nDefaultDependencies=no\nStartLimitIntervalSec=0\n\
-                [Service]\nType=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep 0.5\n";
+                [Service]\nType=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep infinity\n";
     let systemd = boot(&[("loops.service", unit)]);
     let mut loops = Unit::new("loops", bus(&systemd));
     loops.allow(Retries { count: 2, within: Duration::from_secs(600) });
+    let loops = Arc::new(loops);
     loops.act(Action::Start, &Limits::default()).await.unwrap();
-    for _ in 0..2 {
-        // Once it was too often, the next time is as well.
-        let why = tokio::time::timeout(Duration::from_secs(30), end_of(&loops)).await.expect("it counts as well");
+    // Once it was too often, the next time is as well.
+    for kills in [3, 1] {
+        let watched = watch(&loops).await;
+        for _ in 0..kills {
+            assert!(!watched.is_finished(), "two restarts are allowed");
+            kill_and_await_restart(&systemd, &loops).await;
+        }
+        let why = end_of(watched).await;
         assert!(
             why.starts_with("loops.service ends again and again: systemd started it 3 times within 10 min"),
             "{why}"
@@ -310,9 +329,7 @@ async fn the_end_of_a_start_is_found_when_nobody_says_it() {
     let long = Unit::new("long", bus(&systemd));
     let limits = Limits::default();
     let (started, ()) = tokio::join!(long.act(Action::Start, &limits), async {
-        while !systemd.path("/run/begun").exists() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        until("the start has begun", || systemd.path("/run/begun").exists()).await;
         let manager = long.bus.manager().await.unwrap();
         let path = "/org/freedesktop/DBus";
         manager.connection().call_method(Some(BUS), path, Some(BUS), "RemoveMatch", &REMOVED).await.unwrap();
@@ -342,9 +359,7 @@ async fn a_start_is_waited_for_while_systemd_executes_itself_anew() {
     let long = Unit::new("long", bus(&systemd));
     let limits = Limits::default();
     let (started, ()) = tokio::join!(long.act(Action::Start, &limits), async {
-        while !systemd.path("/run/begun").exists() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        until("the start has begun", || systemd.path("/run/begun").exists()).await;
         assert!(systemd.run(&["systemctl", "daemon-reexec"]).status.success());
         std::fs::write(systemd.path("/run/go"), "").unwrap();
     });

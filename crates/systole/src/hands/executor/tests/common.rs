@@ -19,7 +19,7 @@ fn what_another_group_needs_is_neither_started_twice_nor_stopped_under_it() {
     in_private_network(|| async {
         cable();
         let stage = Stage::new();
-        let mut bench = Bench::new(shops(&stage, "sleep 0.05"), &brief());
+        let mut bench = Bench::new(shops(&stage, "sleep 0.05"), &usual());
         bench.executor.inspect_all().await;
         // Both at once, as at a takeover.
         let begun = [bench.begin(0, JobKind::Start), bench.begin(1, JobKind::Start)];
@@ -53,7 +53,7 @@ fn a_service_that_fails_is_restarted_once_for_all_and_each_group_knows_it() {
         for service in shops.iter_mut().flatten().filter(|resource| resource.word == "web") {
             service.watching.monitor = Some(systole_config::watching::Monitor::Every(Duration::from_millis(20)));
         }
-        let mut bench = Bench::new(shops, &brief());
+        let mut bench = Bench::new(shops, &usual());
         for group in [0, 1] {
             assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
         }
@@ -88,7 +88,7 @@ fn what_fails_left_of_it_restarts_it_only_where_it_stands_on_a_disk() {
             let stage = Stage::new();
             let shop = |ip: &str, own: &str| vec![address(ip), stage.agent(own, ""), stage.agent("web", "")];
             let groups = vec![shop("10.9.0.7/24/left", below), shop("10.9.0.8/24/left", "b")];
-            let mut bench = Bench::new(groups, &brief());
+            let mut bench = Bench::new(groups, &usual());
             for group in [0, 1] {
                 assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
             }
@@ -112,7 +112,7 @@ fn a_disk_is_never_left_to_another_group() {
         cable();
         let stage = Stage::new();
         let shop = |ip: &str| vec![address(ip), stage.agent("Filesystem", "")];
-        let mut bench = Bench::new(vec![shop("10.9.0.7/24/left"), shop("10.9.0.8/24/left")], &brief());
+        let mut bench = Bench::new(vec![shop("10.9.0.7/24/left"), shop("10.9.0.8/24/left")], &usual());
         for group in [0, 1] {
             assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
         }
@@ -127,7 +127,7 @@ fn the_next_life_of_this_program_knows_whose_it_is_and_a_line_that_is_gone_takes
         cable();
         let stage = Stage::new();
         let runs = tempfile::tempdir().unwrap();
-        let around = Surroundings { run_dir: Some(runs.path().to_owned()), ..brief() };
+        let around = Surroundings { run_dir: Some(runs.path().to_owned()), ..usual() };
         let mut bench = Bench::new(shops(&stage, ""), &around);
         bench.executor.inspect_all().await;
         assert_eq!(bench.work(1, JobKind::Start).await, Outcome::Done);

@@ -6,12 +6,12 @@ fn what_is_under_maintenance_runs_on_when_heart_is_gone_up_to_its_end() {
     in_private_network(|| async {
         let stage = Stage::new();
         let groups = vec![vec![stage.agent("a", "")], vec![stage.agent("b", "")]];
-        let mut bench = Bench::new(groups, &brief());
+        let mut bench = Bench::new(groups, &usual());
         bench.executor.inspect_all().await;
         for group in [0, 1] {
             assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
         }
-        bench.executor.maintain(&[bench.groups[0]], systole_sys::wait::monotonic_ns(), 60);
+        bench.executor.maintain(&[bench.groups[0]], systole_sys::wait::monotonic_ns(), 600);
         assert!(bench.executor.release_everything().await);
         assert!(stage.is_on("a") && !stage.is_on("b"));
         assert!(bench.executor.spares_for().is_some());
@@ -31,12 +31,12 @@ fn when_heart_is_gone_everything_that_may_run_is_stopped_even_what_was_just_star
             vec![stage.agent("slow", &slow)],
             vec![stage.agent("idle", "")],
         ];
-        let mut bench = Bench::new(groups, &brief());
+        let mut bench = Bench::new(groups, &usual());
         bench.executor.inspect_all().await;
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         bench.begin(1, JobKind::Start);
         until("slow begun", || stage.path("slow.begun").exists()).await;
-        bench.executor.release_everything().await;
+        assert!(bench.executor.release_everything().await);
         let trace = stage.trace();
         assert!(
             trace.contains(&"slow stop".to_owned()) && !trace.iter().any(|line| line.starts_with("idle")),

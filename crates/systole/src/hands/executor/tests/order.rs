@@ -1,15 +1,20 @@
 //! In which order a group leaves: the address last of all, or first where another node has it.
 use super::*;
-use crate::hands::testing::{address, cable, ip};
+use crate::hands::testing::{LIFETIME_S, VirtualTime, address, cable, ip};
 
 fn there(address: &str) -> bool {
     ip("-4 -o addr show dev left").contains(address)
 }
 
-/// Writes whether the address is there as its stop begins, and as it ends.
+/// Writes whether the address is there as its stop begins, and as it ends. In between it waits for [`finish_stop`].
 fn service(stage: &Stage) -> Resource {
     let look = format!("ip -4 -o addr show dev left | grep -c 10.9.0.7/ >> {}", stage.path("seen").display());
-    stage.agent("shop", &format!("[ $action = stop ] && {{ {look}; sleep 2; {look}; }}"))
+    let wait = format!("until [ -e {0} ]; do sleep 0.01; done; rm {0}", stage.path("go").display());
+    stage.agent("shop", &format!("[ $action = stop ] && {{ {look}; {wait}; {look}; }}"))
+}
+
+fn finish_stop(stage: &Stage) {
+    std::fs::write(stage.path("go"), "").unwrap();
 }
 
 fn seen(stage: &Stage) -> String {
@@ -23,6 +28,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
         let stage = Stage::new();
         let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left"), service(&stage)]], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        finish_stop(&stage);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!((seen(&stage).as_str(), there("10.9.0.7/")), ("11", false));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
@@ -35,6 +41,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
         };
         bench.executor.run(job(100, true));
         assert!(!there("10.9.0.7/"), "at once");
+        finish_stop(&stage);
         assert_eq!(bench.next_done().await, (JobId(100), Outcome::Done));
         assert_eq!(seen(&stage), "1100");
         // A stop in good order hears that another node has the address by now, and goes on.
@@ -44,6 +51,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
         assert!(there("10.9.0.7/"));
         bench.executor.run(job(101, true));
         assert!(!there("10.9.0.7/"), "at once");
+        finish_stop(&stage);
         assert_eq!(bench.next_done().await, (JobId(101), Outcome::Done));
         assert_eq!(seen(&stage), "110010", "the stop was not begun anew");
     });
@@ -53,14 +61,20 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
 fn when_heart_is_gone_the_address_stays_until_its_turn_but_no_longer_than_its_right() {
     in_private_network(|| async {
         cable();
-        let second = 1_000_000_000;
-        for (lifetime, granted_ago_ns, sees) in [(true, 0, "11"), (true, 68 * second / 10, "10"), (false, 0, "00")] {
+        // Heart renewed the lease 10 s ago, so it ends well before a whole lifetime has passed.
+        let lease_left_s = u64::from(LIFETIME_S) - 10;
+        for (lifetime, stop_takes_s, sees) in [(true, 10, "11"), (true, lease_left_s, "10"), (false, 0, "00")] {
             let stage = Stage::new();
             let mut bench = Bench::one_of_two(vec![vec![address("10.9.0.7/24/left"), service(&stage)]], lifetime);
             let groups = bench.groups.clone();
-            bench.executor.keep(&groups, systole_sys::wait::monotonic_ns() - granted_ago_ns);
+            bench.executor.keep(&groups, systole_sys::wait::monotonic_ns() - 10_000_000_000);
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-            assert!(bench.executor.release_everything().await);
+            let (released, ()) = tokio::join!(bench.executor.release_everything(), async {
+                until("the stop has begun", || !seen(&stage).is_empty()).await;
+                skip_time(Duration::from_secs(stop_takes_s)).await;
+                finish_stop(&stage);
+            });
+            assert!(released);
             assert_eq!((seen(&stage).as_str(), there("10.9.0.7/")), (sees, false));
         }
     });
@@ -70,6 +84,7 @@ fn when_heart_is_gone_the_address_stays_until_its_turn_but_no_longer_than_its_ri
 fn a_start_whose_right_has_ended_waits_for_the_next_one_and_holds_nobody_up() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let both = vec![vec![address("10.9.0.7/24/left")], vec![address("10.9.0.8/24/left")]];
         let mut bench = Bench::one_of_two(both, true);
         let groups = vec![bench.groups[0]];
@@ -103,7 +118,7 @@ fn what_only_the_old_line_had_is_stopped_by_the_next_job_where_this_one_is_broke
         bench.executor.inspect_all().await;
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let groups = bench.groups.clone();
-        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 20);
+        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 600);
         drop(bench);
         let mut bench = Bench::new(vec![vec![service, stage.agent("new", "")]], &around);
         bench.executor.inspect_all().await;
@@ -122,7 +137,7 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
     in_private_network(|| async {
         cable();
         let (stage, run_dir) = (Stage::new(), tempfile::tempdir().unwrap());
-        let around = Surroundings { run_dir: Some(run_dir.path().to_owned()), ..brief() };
+        let around = Surroundings { run_dir: Some(run_dir.path().to_owned()), ..usual() };
         let [shop, old, new] = ["shop", "old", "new"].map(|name| stage.agent(name, ""));
         let service = address("10.9.0.7/24/left");
         let aside = vec![address("10.9.0.9"), stage.agent("aside", "")];
@@ -132,11 +147,13 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
             assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
         }
         let groups = bench.groups.clone();
-        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 20);
+        let left = std::time::Instant::now();
+        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 600);
         drop(bench);
         let mut bench = Bench::new(vec![vec![service, shop, address("10.9.0.8"), new]], &around);
         let found = bench.executor.inspect_all().await;
-        assert!(matches!(found[..], [(_, Condition::LastsInPart { for_s: 18..=20 })]), "{found:?}");
+        let [(_, Condition::LastsInPart { for_s })] = found[..] else { panic!("{found:?}") };
+        assert!((598 - left.elapsed().as_secs()..=600).contains(&for_s.into()), "{for_s} s");
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         until("the line that is gone is stopped", || !stage.is_on("aside")).await;
         let mut trace = stage.trace();
@@ -166,7 +183,7 @@ fn what_only_old_lines_had_is_stopped_by_the_next_hands_where_this_one_dies() {
             assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
         }
         let groups = bench.groups.clone();
-        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 20);
+        bench.executor.leave(&groups, systole_sys::wait::monotonic_ns(), 600);
         drop(bench);
         let new = || vec![vec![service.clone(), stage.agent("new", "")]];
         let mut bench = Bench::new(new(), &around);

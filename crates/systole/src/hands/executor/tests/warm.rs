@@ -20,7 +20,7 @@ fn on(stage: &Stage) -> (bool, bool) {
 fn what_is_warm_runs_beside_the_hold() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![group(&stage)], &brief());
+        let mut bench = Bench::new(vec![group(&stage)], &usual());
         let stopped = Outcome::Found(Condition::Stopped);
         assert_eq!(bench.work(0, JobKind::Inspect).await, stopped);
         assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
@@ -51,7 +51,7 @@ fn what_is_warm_runs_beside_the_hold() {
 fn a_warm_service_that_died_before_the_takeover_is_missed() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![group(&stage)], &brief());
+        let mut bench = Bench::new(vec![group(&stage)], &usual());
         assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
         let asked = || std::fs::read_to_string(stage.path("asked")).unwrap_or_default().lines().count();
         let now = asked();
@@ -73,7 +73,7 @@ fn a_warm_service_that_cannot_be_started_is_stopped_again_and_one_that_runs_is_f
         bad.watching.warm = Some(true);
         let mut both = group(&stage);
         both.push(bad);
-        let mut bench = Bench::new(vec![both, vec![stage.agent("other", "")]], &brief());
+        let mut bench = Bench::new(vec![both, vec![stage.agent("other", "")]], &usual());
         bench.executor.inspect_all().await;
         assert_eq!(failed(bench.work(0, JobKind::Warm).await), "bad: start failed with exit code 1");
         assert_eq!(on(&stage), (false, false));
@@ -89,14 +89,14 @@ fn a_warm_service_that_cannot_be_started_is_stopped_again_and_one_that_runs_is_f
 fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
     in_private_network(|| async {
         let stage = Stage::new();
-        let mut bench = Bench::new(vec![group(&stage)], &brief());
+        let mut bench = Bench::new(vec![group(&stage)], &usual());
         bench.executor.inspect_all().await;
         assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
         assert!(bench.executor.release_everything().await);
         assert_eq!(on(&stage), (false, false));
         // What another life of this program left is found by its own word.
         std::fs::write(stage.path("web.on"), "").unwrap();
-        let mut next = Bench::new(vec![group(&stage)], &brief());
+        let mut next = Bench::new(vec![group(&stage)], &usual());
         next.executor.inspect_all().await;
         assert!(next.executor.release_everything().await);
         assert_eq!(on(&stage), (false, false));
@@ -107,7 +107,7 @@ fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
 fn what_is_added_where_it_does_not_belong_is_removed_and_in_the_end_told() {
     in_private_network(|| async {
         cable();
-        let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &brief());
+        let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &usual());
         bench.executor.inspect_all().await;
         let add = || ip("addr add 10.9.0.7/24 dev left");
         for _ in 0..3 {
@@ -137,7 +137,7 @@ fn a_warm_service_that_listens_on_an_address_that_is_not_here_names_the_cure() {
                 "[ $action = start ] && { echo \"bind() failed (99: Cannot assign requested address)\"; exit 1; }";
             let mut web = stage.agent("web", bind);
             web.watching.warm = Some(true);
-            let mut bench = Bench::new(vec![vec![address(ip), web]], &brief());
+            let mut bench = Bench::new(vec![vec![address(ip), web]], &usual());
             let setting = format!("/proc/sys/net/{family}/ip_nonlocal_bind");
             for (value, told) in [("0", true), ("1", false)] {
                 std::fs::write(&setting, value).unwrap();

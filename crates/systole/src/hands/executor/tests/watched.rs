@@ -11,7 +11,8 @@ fn a_service_that_dies_right_after_its_restart_has_failed_again() {
         let mut web = stage.agent("web", &dies);
         web.watching.monitor = Some(Monitor::Every(Duration::from_millis(100)));
         web.watching.start = Some(Duration::from_secs(3));
-        let mut bench = Bench::new(vec![vec![web]], &brief());
+        let mut bench = Bench::new(vec![vec![web]], &usual());
+        let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         until("its word counts", || bench.executor.groups[&bench.groups[0]].memory().said.contains(&0)).await;
         std::fs::write(stage.path("broken"), "").unwrap();
@@ -24,5 +25,43 @@ fn a_service_that_dies_right_after_its_restart_has_failed_again() {
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         }
         assert!(bench.executor.release_everything().await);
+    });
+}
+
+#[test]
+fn what_fails_is_reported_once_and_a_start_restarts_it_and_what_stands_right_of_it() {
+    in_private_network(|| async {
+        let stage = Stage::new();
+        let touch = format!("[ $action = status ] && touch {}", stage.path("asked-${0##*/}").display());
+        let mut agents = vec![stage.agent("a", &touch), stage.agent("b", &touch), stage.agent("c", &touch)];
+        for agent in &mut agents {
+            agent.watching.monitor =
+                Some(systole_config::watching::Monitor::Every(std::time::Duration::from_millis(20)));
+        }
+        let mut bench = Bench::new(vec![agents], &usual());
+        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        // It has to say that it runs before its "stopped" counts.
+        let asked = async |name: &str| {
+            // The second question comes after the first was answered.
+            for _ in 0..3 {
+                let flag = stage.path(&format!("asked-{name}"));
+                let _ = std::fs::remove_file(&flag);
+                until("a question", || flag.exists()).await;
+            }
+        };
+        asked("b").await;
+        std::fs::remove_file(stage.path("b.on")).unwrap();
+        bench.note("Failed b: its status says that it does not run").await;
+        let before = stage.trace().len();
+        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let trace = stage.trace();
+        let done: Vec<&String> = trace.iter().skip(before).collect();
+        assert_eq!(done, ["c stop", "b stop", "b start", "c start"]);
+        // And it is watched again.
+        asked("a").await;
+        std::fs::remove_file(stage.path("a.on")).unwrap();
+        bench.note("Failed a: ").await;
+        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert!(!stage.is_on("a") && !stage.is_on("b") && !stage.is_on("c"));
     });
 }

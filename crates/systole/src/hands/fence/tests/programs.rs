@@ -1,25 +1,19 @@
 //! Debian's agents and `stonith`, a simulated board behind them, agents that misbehave, and a server with its own certificate.
 
 use super::*;
-use crate::hands::testing::{in_private_network_for, ip, skipped, write_script};
+use crate::hands::testing::{in_private_network_for, ip, write_script};
 use std::fs;
 use std::path::Path;
 use std::process::Stdio;
+use systole_lab::require_program;
 use tokio::process::{Child, Command};
 
 /// Each call of an agent starts Python, which takes long on a busy machine.
 const SLOW: Duration = Duration::from_secs(600);
 
-fn has(programs: &[&str]) -> bool {
-    let lacks = |name: &&&str| !["/usr/sbin", "/usr/bin"].iter().any(|place| Path::new(place).join(name).exists());
-    programs.iter().find(lacks).map(|name| skipped(&format!("fencing by {name}: it is not installed"))).is_none()
-}
-
 #[tokio::test]
 async fn fence_dummy_is_asked_and_switched_and_does_not_give_a_misspelt_password_away() {
-    if !has(&["fence_dummy"]) {
-        return;
-    }
+    require_program("fence_dummy");
     let room = tempfile::tempdir().unwrap();
     let file = room.path().join("the $(state) of=it");
     fs::write(&file, "on").unwrap();
@@ -67,18 +61,14 @@ async fn an_agent_that_is_given_up_dies_with_its_children() {
 
 #[tokio::test]
 async fn a_node_that_was_cut_from_its_disk_is_not_let_in_again() {
-    if !has(&["fence_brocade"]) {
-        return;
-    }
+    require_program("fence_brocade");
     // Only its description of itself is read: without an address it could reach nothing.
     assert!(switch("#@ fence beta fence_brocade").on().await.unwrap().starts_with("stays cut off"));
 }
 
 #[tokio::test]
 async fn stonith_resets_only_a_node_that_its_plugin_lists() {
-    if !has(&["stonith"]) {
-        return;
-    }
+    require_program("stonith");
     let room = tempfile::tempdir().unwrap();
     let file = room.path().join("null");
     fs::write(&file, "# the rack\r\nalpha,BETA\r\n").unwrap();
@@ -118,8 +108,8 @@ fn board(room: &Path) -> Child {
 
 #[test]
 fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
-    if !has(&["fence_ipmilan", "ipmi_sim", "ipmitool", "stonith"]) {
-        return;
+    for program in ["fence_ipmilan", "ipmi_sim", "ipmitool", "stonith"] {
+        require_program(program);
     }
     in_private_network_for(SLOW, || async {
         ip("link set lo up");
@@ -144,9 +134,7 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
 
 #[test]
 fn a_certificate_of_its_own_is_believed_only_where_the_line_names_it() {
-    if !has(&["openssl"]) {
-        return;
-    }
+    require_program("openssl");
     in_private_network_for(SLOW, || async {
         ip("link set lo up");
         let room = tempfile::tempdir().unwrap();

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, resource, until, write_script};
+use crate::hands::testing::{Bench, LONG, Stage, address, cable, in_private_network, resource, until, write_script};
 use crate::hands::work::Work;
 use rustix::mount::MountFlags;
 use std::io::{Read, Write};
@@ -14,7 +14,7 @@ struct Site;
 
 impl Site {
     fn new() -> Site {
-        assert!(Path::new("/usr/sbin/apache2").exists(), "this test needs Debian's apache2 (apt install apache2)");
+        systole_lab::require_program("/usr/sbin/apache2");
         for place in ["/var/log", "/var/www", "/run"] {
             rustix::mount::mount("tmpfs", place, "tmpfs", MountFlags::empty(), None::<&std::ffi::CStr>).unwrap();
         }
@@ -39,7 +39,7 @@ impl Drop for Site {
 
 fn page(host: &str) -> std::io::Result<String> {
     let mut stream = std::net::TcpStream::connect((host, 80))?;
-    stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+    stream.set_read_timeout(Some(LONG))?;
     write!(stream, "GET / HTTP/1.0\r\nHost: {host}\r\n\r\n")?;
     let mut text = String::new();
     stream.read_to_string(&mut text)?;
@@ -59,18 +59,13 @@ fn the_tutorial_s_line_serves_its_page_when_its_start_is_done_and_leaves_nothing
         let mut bench = Bench::new(vec![group], &Surroundings::default());
         assert_eq!(bench.executor.inspect_all().await, [(bench.groups[0], Condition::Stopped)]);
         for _ in 0..3 {
-            let begun = std::time::Instant::now();
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-            let done = begun.elapsed();
             assert!(page("10.9.0.7").unwrap().ends_with("this is alpha\n"), "not served at once");
-            println!("start done after {done:?}, page after {:?}", begun.elapsed());
             let pid = Site::pid().unwrap();
             assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(Site::pid(), Some(pid), "a second start changes nothing");
-            let begun = std::time::Instant::now();
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-            println!("stop done after {:?}", begun.elapsed());
             assert_eq!(Site::pid(), None);
             assert!(Kin::all().iter().all(|kin| kin.group != pid), "a child is left");
             assert!(page("10.9.0.1").is_err());
@@ -177,12 +172,13 @@ fn a_replaced_start_leaves_no_apache() {
         // Replaced in the very moment in which its process has appeared.
         let mut bench = Bench::new(vec![vec![apache()]], &Surroundings::default());
         bench.executor.inspect_all().await;
-        let us = i32::try_from(std::process::id()).unwrap();
         let program = std::fs::canonicalize("/usr/sbin/apache2").unwrap();
-        let ours = || Kin::all().into_iter().filter(|k| k.parent == us && is_apache(k.pid, &program)).count();
-        let before = ours();
+        // Other tests of this process start Apaches too, each in its own network namespace.
+        let network = std::fs::read_link("/proc/thread-self/ns/net").unwrap();
+        let is_here = |pid| std::fs::read_link(format!("/proc/{pid}/ns/net")).is_ok_and(|its| its == network);
+        let runs = || Kin::all().into_iter().any(|kin| is_apache(kin.pid, &program) && is_here(kin.pid));
         let first = bench.begin(0, JobKind::Start);
-        until("its process is there", || ours() > before).await;
+        until("its process is there", runs).await;
         let second = bench.begin(0, JobKind::Stop);
         let mut ends = [bench.next_done().await, bench.next_done().await];
         ends.sort_by_key(|(id, _)| *id);
@@ -249,9 +245,7 @@ fn an_apache_without_a_pid_file_in_its_settings_is_found_where_it_was_built_to_w
         );
         std::fs::write(&file, text).unwrap();
         let web = resource(&format!("apache2::{}", file.display()), ResourceKind::Apache);
-        let limits = crate::hands::agent::Limits { start: Duration::from_secs(20), ..Default::default() };
-        let around = Surroundings { limits: Some(limits), ..Surroundings::default() };
-        let mut bench = Bench::new(vec![vec![web]], &around);
+        let mut bench = Bench::new(vec![vec![web]], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert!(page("127.0.0.1").unwrap().starts_with("HTTP/1.1 "));
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);

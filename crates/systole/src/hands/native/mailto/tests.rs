@@ -16,6 +16,15 @@ fn around(sendmail: &str, port: u16) -> Surroundings {
     Surroundings { mailer, ..Surroundings::default() }
 }
 
+fn tasks() -> usize {
+    tokio::runtime::Handle::current().metrics().num_alive_tasks()
+}
+
+/// Each mail is sent by a task of its own. `idle` is the number of tasks before the first job; the group must be stopped.
+async fn until_all_are_sent(idle: usize) {
+    until("no mail is being sent", || tasks() <= idle).await;
+}
+
 #[test]
 fn a_missing_mailer_is_one_warning_and_never_a_failed_group() {
     in_private_network(|| async {
@@ -23,14 +32,14 @@ fn a_missing_mailer_is_one_warning_and_never_a_failed_group() {
         let stage = Stage::new();
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
         let mut bench = Bench::new(vec![group], &around("/nonexistent/sendmail", 25));
+        let idle = tasks();
         for _ in 0..2 {
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
             bench.note("MailTo::root: notice not sent: there is no mailer").await;
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         }
-        // Each of the four notices has had its end before this one, which would tell of a second warning.
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        until_all_are_sent(idle).await;
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
         assert_eq!(bench.notes.iter().filter(|note| note.contains("no mailer")).count(), 1);
     });
@@ -52,6 +61,7 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
         };
         let group = vec![stage.agent("a", ""), mail("MailTo::root,ops@example.org::Web site")];
         let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
+        let idle = tasks();
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
@@ -63,8 +73,7 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
         assert!(text.ends_with("The resource group a was started on alpha.\n"), "{text}");
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        until("the second mail", || mails().len() >= 2).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        until_all_are_sent(idle).await;
         assert_eq!(mails().len(), 2);
     });
 }
@@ -91,15 +100,14 @@ fn a_group_that_is_tried_for_ever_fills_no_mailbox() {
         write_script(&sendmail, &format!("#!/bin/sh\ncat > /dev/null\necho >> {}\n", sent.display()));
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
         let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
+        let idle = tasks();
         for _ in 0..NOTICES {
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         }
         bench.note("12 notices within 10 min are the limit").await;
-        let count = || std::fs::read_to_string(&sent).unwrap_or_default().len();
-        until("the last mail", || count() >= NOTICES).await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        assert_eq!(count(), NOTICES);
+        until_all_are_sent(idle).await;
+        assert_eq!(std::fs::read_to_string(&sent).unwrap().len(), NOTICES);
     });
 }
 
@@ -114,7 +122,9 @@ fn a_hanging_mailer_delays_nothing() {
         let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         until("it hangs", || std::fs::read_to_string(&pid).is_ok_and(|text| !text.is_empty())).await;
+        let mailer = std::fs::read_to_string(&pid).unwrap().trim().parse().unwrap();
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert!(crate::machine::family::Kin::of(mailer).is_some(), "a job waited until the mailer was killed");
     });
 }
 

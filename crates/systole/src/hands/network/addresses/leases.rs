@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
+#[cfg(not(test))]
 use systole_sys::wait::monotonic_ns;
+#[cfg(test)]
+use tests::monotonic_ns;
 
 const SECOND_NS: u64 = 1_000_000_000;
 /// The kernel counts whole seconds. A grant may arrive this late without costing one. `Timing::address_lifetime_s` allows for it.

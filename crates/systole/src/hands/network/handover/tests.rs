@@ -4,12 +4,12 @@ use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, ip
 use crate::hands::work::Work;
 use std::net::TcpListener;
 use std::process::Command;
-use std::time::Instant;
 use systole_config::Resource;
 use systole_core::{JobKind, Outcome};
 
 fn tables() -> String {
     let out = Command::new("nft").args(["list", "tables"]).output().expect("this test needs nftables");
+    assert!(out.status.success(), "{out:?}");
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
@@ -56,9 +56,7 @@ fn who_gave_an_address_away_and_takes_it_in_an_emergency_has_nothing_in_its_way(
         cable();
         let stage = Stage::new();
         let mut bench = given(&stage).await;
-        let asked = Instant::now();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        println!("taken in {:?}", asked.elapsed());
         assert_eq!((is_here(), routes().as_str(), tables().as_str()), (true, "", ""));
         // Nor in that of a plain release.
         assert_eq!(bench.work(0, JobKind::Yield).await, Outcome::Done);
@@ -73,7 +71,7 @@ fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
         let stage = Stage::new();
         // Its tasks end with it, and nobody cleans up.
         drop(given(&stage).await);
-        assert_ne!((routes().as_str(), tables().as_str()), ("", ""));
+        assert!(!routes().is_empty() && !tables().is_empty());
         let other = Command::new("nft").arg("add table netdev site").status().unwrap();
         assert!(other.success());
         let mut bench = Bench::one_of_two(vec![group(&stage)], false);

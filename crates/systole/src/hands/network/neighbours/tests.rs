@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::hands::network::testing::Far;
-use crate::hands::testing::{cable, configuration, in_private_network, ip};
+use crate::hands::testing::{VirtualTime, cable, configuration, in_private_network, ip, until};
 use systole_config::Medium;
 use systole_core::{Echo, Input, Outsider, Protocol, Pulse, Reply};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -30,12 +30,8 @@ async fn pulse(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, a
 
 /// After many questions in a second there is no room for those of another examination.
 async fn examined(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, address: &str) -> Pulse {
-    loop {
-        match pulse(neighbours, said, &[address]).await {
-            Pulse::Unknown => {}
-            known => return known,
-        }
-    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    pulse(neighbours, said, &[address]).await
 }
 
 async fn outside(said: &mut UnboundedReceiver<ToHeart>) -> Vec<Outsider> {
@@ -49,6 +45,7 @@ async fn outside(said: &mut UnboundedReceiver<ToHeart>) -> Vec<Outsider> {
 fn a_machine_is_there_while_its_kernel_answers_for_one_of_its_own_addresses() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.2/24", "10.9.0.3/24", "fd09::2/64"]);
         let (neighbours, mut said) = neighbours();
         for addresses in [&["10.9.0.2"][..], &["fd09::2"], &["10.9.0.77", "fd09::2"]] {
@@ -67,6 +64,7 @@ fn a_machine_is_there_while_its_kernel_answers_for_one_of_its_own_addresses() {
 fn where_a_neighbour_does_not_answer_each_time_silence_proves_nothing() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.3/24"]);
         far.run(
             "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
@@ -82,6 +80,7 @@ fn where_a_neighbour_does_not_answer_each_time_silence_proves_nothing() {
 fn who_answers_for_everybody_is_not_the_machine() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.3/24"]);
         // All but the address that asks: from its own nobody takes a question.
         far.run("for net in 2/31 4/30 8/29 16/28 32/27 64/26 128/25; do ip route add local 10.9.0.$net dev lo; done");
@@ -95,6 +94,7 @@ fn who_answers_for_everybody_is_not_the_machine() {
 fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.1/16", "10.9.0.2/24", "10.9.0.3/24"]);
         far.run("ip addr del 10.9.0.1/16 dev right");
         ip("route add default via 10.9.0.3");
@@ -127,6 +127,7 @@ fn beta() -> systole_core::NodeName {
 fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.2/24", "fd09::2/64"]);
         for (address, filtered, protocol) in
             [("10.9.0.2", 0, Protocol::Icmp), ("fd09::2", 0, Protocol::Icmp), ("10.9.0.2", 1, Protocol::Arp)]
@@ -149,21 +150,34 @@ fn a_pulse_is_taken_by_echo_by_solicitation_or_by_arp() {
     });
 }
 
+/// Seconds since the kernel's neighbour entry of 10.9.0.2 was last confirmed.
+fn confirmed_s() -> u64 {
+    let entries: serde_json::Value = serde_json::from_str(&ip("-json -statistics neigh show 10.9.0.2")).unwrap();
+    entries[0]["confirmed"].as_u64().unwrap()
+}
+
+/// Otherwise the kernel checks the hardware address by ARP, and holds the pings back if those requests are lost.
 #[test]
-fn lost_questions_of_the_kernel_do_not_stop_a_pulse() {
+fn an_answered_host_probe_confirms_the_neighbour_entry_of_the_kernel() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.2/24"]);
-        // This kernel doubts a hardware address after two seconds or so, and gives it up at once.
-        ip("ntable change name arp_cache dev left base_reachable 1000 delay_probe 1000 retrans 20");
-        let (mut neighbours, mut said) = neighbours();
-        neighbours.take_pulse(beta(), vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
-        let echo = Echo::Answers(Protocol::Icmp);
-        assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo, node: Some(beta()) }))));
+        // No ARP reply can confirm the entry.
         far.run(
             "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; }; \
              add rule netdev port in arp operation request drop'",
         );
-        assert_eq!(tokio::time::timeout(Duration::from_secs(4), said.recv()).await.ok(), None);
+        // The kernel uses the entry for ten minutes without a check. A new entry counts as confirmed 2 * base_reachable ago.
+        ip("ntable change name arp_cache dev left base_reachable 600000 delay_probe 600000");
+        let mac = far.run("ip -brief link show right | awk '{ print $3 }'");
+        ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
+        assert!(confirmed_s() >= 600, "{}", confirmed_s());
+        let (mut neighbours, mut said) = neighbours();
+        neighbours.take_pulse(beta(), vec![LinkName("left".into())], vec!["10.9.0.2".parse().unwrap()]);
+        let echo = Echo::Answers(Protocol::Icmp);
+        assert_eq!(said.recv().await, Some(ToHeart::News(Input::Reply(Reply::Pulse { echo, node: Some(beta()) }))));
+        until("the entry is confirmed", || confirmed_s() < 600).await;
+        assert!(said.try_recv().is_err(), "the host probe was lost");
     });
 }

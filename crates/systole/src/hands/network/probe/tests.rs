@@ -1,36 +1,39 @@
-//! Tests of `probe`, on cables of a private network.
+//! Tests of `probe`, on cables of a private network. Virtual time keeps probes, mocks and the ARP rate limit in step.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 mod vigil;
 
 use super::*;
 use crate::hands::network::testing::{Far, node, spec};
 use crate::hands::network::wire::pace::{Need, PACE};
-use crate::hands::testing::{cable, in_private_network, ip};
-use std::time::Instant;
+use crate::hands::testing::{VirtualTime, cable, in_private_network, ip};
 use systole_sys::netlink::Interface;
 use systole_sys::probe::Prober;
 
 const SPAN: Duration = Duration::from_millis(300);
 
-/// On a busy machine the first answers may come too late.
+/// After this pause the ARP rate limit has room for a whole probe.
+async fn rest() {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
 async fn answer(probes: &Probes, specs: &[AddressSpec]) -> Holder {
-    for _ in 0..50 {
-        if let Probed::Held(living) = probes.probe(specs, SPAN).await {
-            return living;
-        }
+    rest().await;
+    match probes.probe(specs, SPAN).await {
+        Probed::Held(living) => living,
+        other => panic!("{other:?} for {specs:?}"),
     }
-    panic!("no answer for any of {specs:?}")
 }
 
 #[test]
 fn silence_and_an_answer_are_told_apart_for_both_families() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let other = Far::with(&[]);
         let probes = Probes::default();
         let specs = [spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
         assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
-        other.run("ip addr add fd09::50/64 dev right nodad");
+        other.add("fd09::50/64");
         let Holder { ip: six, .. } = answer(&probes, &specs).await;
         assert_eq!(six.to_string(), "fd09::50");
         other.run("ip addr add 10.9.0.50/24 dev right");
@@ -53,6 +56,7 @@ const DROP_QUESTIONS: &str = "nft add rule netdev port in arp operation request 
 fn networks_that_drop_questions_hide_nobody() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let other = Far::with(&[]);
         let (probes, specs) = (Probes::default(), [spec("10.9.0.50/24/left")]);
         other.run("ip addr add 10.9.0.2/24 dev right");
@@ -67,18 +71,9 @@ fn networks_that_drop_questions_hide_nobody() {
         let mac = other.run("ip -o link show right | sed 's/.*ether \\([^ ]*\\).*/\\1/'");
         ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
         // It is asked for when it has answered a ping, and there is room in that second.
-        for _ in 0..50 {
-            match probes.probe(&specs, SPAN).await {
-                Probed::Silent => {}
-                round => {
-                    return assert!(
-                        matches!(&round, Probed::Useless(why) if why.contains("10.9.0.2 answers pings")),
-                        "{round:?}"
-                    );
-                }
-            }
-        }
-        panic!("never asked for the neighbour");
+        rest().await;
+        let round = probes.probe(&specs, SPAN).await;
+        assert!(matches!(&round, Probed::Useless(why) if why.contains("10.9.0.2 answers pings")), "{round:?}");
     });
 }
 
@@ -98,10 +93,11 @@ fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
         in_private_network(move || async move {
             // Both ends are here, so what leaves one is heard at the other.
             cable();
+            let _time = VirtualTime::start();
             let (network, _) = node(None);
             let specs: Vec<_> = (50..50 + count).map(|n| [spec(&format!("10.9.0.{n}/24/left"))]).collect();
             assert!(std::process::Command::new("sh").args(["-c", COUNT]).status().unwrap().success());
-            let (span, began) = (Duration::from_millis(600), Instant::now());
+            let span = Duration::from_millis(600);
             let mut rounds = tokio::task::JoinSet::new();
             for specs in specs.clone() {
                 let probes = network.probes.clone();
@@ -111,10 +107,8 @@ fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
             for specs in &specs {
                 network.take(specs).await.unwrap();
             }
-            // On a slow machine this takes longer, and each second has its own frames.
-            let seconds = began.elapsed().as_secs() + 1;
             let frames = counted();
-            assert!((2 * count..=14 * seconds).contains(&frames), "{count} groups: {frames} frames in {seconds} s");
+            assert!((2 * count..=14).contains(&frames), "{count} groups: {frames} frames within a second");
         });
     }
 }
@@ -123,10 +117,11 @@ fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
 fn the_one_question_of_a_busy_second_passes_every_network_and_says_who_takes_it() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let (probes, specs) = (Probes::default(), [spec("10.9.0.50/24/left")]);
         let mut netlink = systole_sys::netlink::Netlink::open().unwrap();
         let (left, right) = (netlink.interface("left").unwrap(), netlink.interface("right").unwrap());
-        let busy = || while PACE.with_borrow_mut(|pace| pace.may(left.index, 0, Need::Normal, Instant::now())) {};
+        let busy = || while PACE.with_borrow_mut(|pace| pace.may(left.index, 0, Need::Normal, tick::now())) {};
         let wire = Prober::on(&right, false).unwrap();
         busy();
         assert_eq!(probes.probe(&specs, SPAN * 2).await, Probed::Silent);
@@ -145,6 +140,7 @@ fn another_interface_of_this_machine_on_the_same_network_is_nobody_else() {
     in_private_network(|| async {
         // Both ends are here, and the kernel answers on either for what any of them has.
         cable();
+        let _time = VirtualTime::start();
         ip("addr add 10.9.0.50/24 dev left");
         assert_eq!(Probes::default().probe(&[spec("10.9.0.50/24/left")], SPAN).await, Probed::Silent);
     });
@@ -154,6 +150,7 @@ fn another_interface_of_this_machine_on_the_same_network_is_nobody_else() {
 fn of_two_that_ask_at_once_one_waits_and_who_has_the_address_does_not() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
         let other = Prober::on(&Interface { mac: Some([0, 0, 0, 0, 0, 1]), ..right }, false).unwrap();
         let asking = tokio::spawn(async move {
@@ -185,6 +182,7 @@ fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
     const ADD: &str = "ip addr add 10.9.0.50/24 dev right";
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let other = Far::with(&[]);
         let probes = Probes::default();
         let specs = [spec("10.9.0.50/24/left")];
@@ -216,6 +214,7 @@ fn beyond() -> Interface {
 fn who_answers_for_everybody_proves_nothing() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         // It answers for whatever is asked, as some routers and clouds do.
         let right = beyond();
         let (ear, mouth) = (Prober::on(&right, false).unwrap(), systole_sys::announce::Announcer::on(&right).unwrap());
@@ -241,12 +240,13 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
     for (others_after_ms, proxy) in [(150, true), (10_000, false)] {
         in_private_network(move || async move {
             cable();
+            let _time = VirtualTime::start();
             let right = beyond();
             let ear = Prober::on(&right, false).unwrap();
             let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
             // Ours and one more at once, all others later.
             let slow = tokio::spawn(async move {
-                let (start, ours) = (Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
+                let (start, ours) = (tokio::time::Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
                 let mut first = None;
                 loop {
                     for asked in ear.heard().unwrap().into_iter().filter_map(|heard| heard.wants) {
@@ -273,6 +273,7 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
 fn where_nobody_can_be_asked_it_says_why() {
     in_private_network(|| async {
         cable();
+        let _time = VirtualTime::start();
         let probes = Probes::default();
         for (word, says) in [("10.9.0.50/24/lo", "no Ethernet"), ("10.9.0.50/24/eth9", "there is no interface eth9")] {
             match probes.probe(&[spec(word)], SPAN).await {

@@ -4,7 +4,7 @@
 use super::*;
 use crate::hands::network::Network;
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{cable, found, in_private_network, ip, until};
+use crate::hands::testing::{VirtualTime, cable, found, in_private_network, ip, until};
 use crate::protocol::Rival;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
@@ -67,6 +67,7 @@ fn stranger() -> Announcer {
 #[test]
 fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
     in_private_network(|| async {
+        let _time = VirtualTime::start();
         let (mut bench, ear) = Bench::new().await;
         let stranger = stranger();
         // Once it listens, each address is asked for.
@@ -95,6 +96,7 @@ fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
 #[test]
 fn what_claims_nothing_of_ours_is_not_heard_and_our_own_voice_is_none() {
     in_private_network(|| async {
+        let _time = VirtualTime::start();
         let (mut bench, ear) = Bench::new().await;
         let (stranger, own) = (stranger(), Announcer::open("right").unwrap());
         until("asked for", || !ear.heard().unwrap().is_empty()).await;
@@ -111,6 +113,7 @@ fn what_claims_nothing_of_ours_is_not_heard_and_our_own_voice_is_none() {
 #[test]
 fn a_proxy_is_found_out_by_asking_for_what_nobody_has() {
     in_private_network(|| async {
+        let _time = VirtualTime::start();
         let (mut bench, ear) = Bench::new().await;
         let mouth = stranger();
         let proxy = tokio::spawn(async move {

@@ -8,10 +8,10 @@ use crate::hands::network::kernel;
 use crate::hands::network::ledger::Fight;
 use crate::hands::network::snapshot::Snapshot;
 use crate::hands::task::Locked;
+use crate::hands::tick;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 fn look(addresses: &Addresses) -> Option<(Drift, Arc<Snapshot>)> {
     addresses.specs().next()?;
@@ -38,7 +38,7 @@ pub fn missing(shared: &Locked<Addresses>, removed: &BTreeSet<IpAddr>) {
         let what =
             if robbed { "was removed by somebody else" } else { "expired, as this node was too busy to renew it" };
         let is_missing = drift.missing.contains(&ip);
-        if robbed && is_missing && addresses.ledger.record(Fight::Removed(ip), Instant::now()) {
+        if robbed && is_missing && addresses.ledger.record(Fight::Removed(ip), tick::now()) {
             pause(shared.clone(), addresses, ip);
         } else if is_missing && let Err(why) = put_back(addresses, ip, &snapshot) {
             addresses.reporter.log(Level::Error, format!("{ip} {what}: {why}"));
@@ -79,7 +79,7 @@ fn pause(shared: Locked<Addresses>, addresses: &mut Addresses, ip: IpAddr) {
 pub fn duplicates(addresses: &mut Addresses) {
     let Some((drift, snapshot)) = look(addresses) else { return };
     for ip in drift.duplicate {
-        if addresses.ledger.record(Fight::Duplicate(ip), Instant::now()) {
+        if addresses.ledger.record(Fight::Duplicate(ip), tick::now()) {
             let text = format!(
                 "{ip} is marked as a duplicate again (dadfailed): another machine has it, and another program here adds it with \
                  duplicate detection; it is left so"

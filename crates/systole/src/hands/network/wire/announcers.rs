@@ -3,10 +3,11 @@
 
 use super::pace::PACE;
 use crate::hands::network::snapshot::Snapshot;
+use crate::hands::tick;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use systole_sys::announce::Announcer;
 use systole_sys::netlink::Interface;
 
@@ -30,7 +31,7 @@ impl Announcers {
             if ips.is_empty() {
                 continue;
             }
-            let frames = PACE.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, Instant::now()));
+            let frames = PACE.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, tick::now()));
             let send = |socket: &Announcer| frames.iter().try_for_each(|(ip, form)| socket.announce_as(*ip, *form));
             // A full queue cuts the burst. The next repetition brings the rest.
             if let Err(error) = self.open(interface).and_then(send)

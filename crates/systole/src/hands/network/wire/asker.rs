@@ -7,10 +7,10 @@ use super::decoys::{self, Suspects};
 use super::pace::{Need, Needed, PACE};
 use crate::hands::network::snapshot::{Segment, Snapshot};
 use crate::hands::network::sockets::{Arrivals, PacketSocket};
+use crate::hands::tick;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::IpAddr;
-use std::time::Instant;
 use systole_sys::probe::{Heard, Prober};
 
 /// ARP frames a second that routine questions leave to takeovers.
@@ -79,7 +79,7 @@ impl Asker {
         let index = self.segment.interface.index;
         let spared = if self.for_takeover { Needed::all_on(index) } else { SPARED };
         // Switches limit ARP only.
-        if ip.is_ipv4() && !PACE.with_borrow_mut(|pace| pace.may(index, spared, need, Instant::now())) {
+        if ip.is_ipv4() && !PACE.with_borrow_mut(|pace| pace.may(index, spared, need, tick::now())) {
             return Ok(Sent::Withheld);
         }
         let left = send().map_err(|error| format!("{ip} cannot be asked for: {error}"))?;
@@ -91,7 +91,7 @@ impl Asker {
         let mut all = self.socket.heard().map_err(|error| format!("answers cannot be heard: {error}"))?;
         all.retain(|heard| !self.own_macs.contains(&heard.mac));
         for heard in all.iter().filter(|heard| !heard.asks && self.decoys.contains(&heard.ip)) {
-            self.suspects.record(heard.mac, heard.ip, Instant::now());
+            self.suspects.record(heard.mac, heard.ip, tick::now());
         }
         Ok(all)
     }

@@ -1,7 +1,7 @@
 //! Servers that live, stand still, are busy or are not there.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::{cable, in_private_network, until};
+use crate::hands::testing::{VirtualTime, cable, in_private_network, until};
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::Ipv4Addr;
 use tokio::io::AsyncWriteExt;
@@ -35,6 +35,7 @@ async fn whatever_it_says_and_however_late_it_lives() {
 
 #[tokio::test]
 async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
+    let _time = VirtualTime::start();
     // This process runs all the time, for it waits for itself.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let fault = ask(listener.local_addr().unwrap(), DEADLINE * 5).await;
@@ -43,6 +44,7 @@ async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
 
 #[tokio::test]
 async fn where_nobody_listens_for_as_long_as_an_answer_may_take_none_lives() {
+    let _time = VirtualTime::start();
     // Taken, so that nobody else begins to listen there.
     let silent = TcpSocket::new_v4().unwrap();
     silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
@@ -55,18 +57,23 @@ fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
     in_private_network(|| async {
         cable();
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
+        // A living server may get no processor for longer than the short deadline.
+        let question = Question::guessed(at, None);
         let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
                       while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";
         let mut perl = tokio::process::Command::new("perl");
         let mut server = perl.args(["-MIO::Socket::INET", "-e", serves]).kill_on_drop(true).spawn().unwrap();
         until("it listens", || std::net::TcpStream::connect(at).is_ok()).await;
-        assert_eq!(ask(at, LONG).await, None);
+        assert_eq!(fault(&question, at, LONG, LONG).await, None);
         let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
         kill_process(pid, Signal::STOP).unwrap();
-        let fault = ask(at, LONG).await;
-        assert_eq!(fault.as_deref(), Some("no answer from PAGE within N s, and nothing of it has run meanwhile"));
+        until("it is stopped", || crate::machine::running::stands_still(server.id().unwrap())).await;
+        let time = VirtualTime::start();
+        let why = ask(at, LONG).await;
+        drop(time);
+        assert_eq!(why.as_deref(), Some("no answer from PAGE within N s, and nothing of it has run meanwhile"));
         kill_process(pid, Signal::CONT).unwrap();
-        assert_eq!(ask(at, LONG).await, None);
+        assert_eq!(fault(&question, at, LONG, LONG).await, None);
         server.kill().await.unwrap();
     });
 }

@@ -2,7 +2,7 @@
 //! One systemd has them all.
 use super::*;
 use crate::hands::services::What;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use tokio::task::JoinHandle;
 
 /// As Debian's postgresql.service; its servers are units of their own.
@@ -45,7 +45,7 @@ const UNITS: &[(&str, &str, &str)] = &[
     (
         "idle.service",
         "",
-        "[Service]\nType=exec\nStandardInput=socket\nStandardOutput=null\nExecStart=/usr/bin/head -c 2\n",
+        "[Service]\nType=exec\nStandardInput=socket\nStandardOutput=null\nExecStart=/bin/sh -c 'head -c 2 >>/run/served'\n",
     ),
 ];
 
@@ -54,25 +54,19 @@ struct Bed {
     bus: Bus,
 }
 
-/// A unit that is being watched, and the last that was told of it.
+/// A unit that is being watched, and the states that were reported of it.
 struct Watched {
-    told: Arc<Mutex<Option<What>>>,
+    told: Arc<Mutex<Vec<Option<What>>>>,
     end: JoinHandle<String>,
 }
 
 impl Watched {
     async fn end(self) -> String {
-        tokio::time::timeout(Duration::from_secs(20), self.end).await.expect("its end was not seen").unwrap()
+        end_of(self.end).await
     }
 
     async fn is_told(&self, wanted: Option<What>) {
-        let seen = async {
-            while *self.told.lock().unwrap() != wanted {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        let seen = tokio::time::timeout(Duration::from_secs(20), seen).await;
-        assert!(seen.is_ok(), "told {:?}, and not {wanted:?}", self.told.lock().unwrap());
+        until(&format!("{wanted:?} is reported"), || self.told.lock().unwrap().last() == Some(&wanted)).await;
         assert!(!self.end.is_finished());
     }
 }
@@ -94,15 +88,6 @@ impl Bed {
         self.unit(name).status(&Limits::default()).await
     }
 
-    async fn becomes(&self, name: &str, state: State) {
-        let seen = async {
-            while self.state(name).await != state {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(20), seen).await.expect("it never came to that");
-    }
-
     fn ctl(&self, words: &str) {
         let ended = self.systemd.run(&words.split_whitespace().collect::<Vec<_>>());
         assert!(ended.status.success(), "{words}: {ended:?}");
@@ -110,19 +95,14 @@ impl Bed {
 
     /// From the moment that it is known to run.
     async fn watch(&self, unit: Arc<Unit>, patience: Duration) -> Watched {
-        let told = Arc::new(Mutex::new(Some(What::Starting)));
+        let told = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&told);
         let end = tokio::spawn(async move {
-            let tell = move |what| *noted.lock().unwrap() = what;
+            let tell = move |what| noted.lock().unwrap().push(what);
             unit.ended(patience, &tell).await
         });
         let watched = Watched { told, end };
-        let begun = async {
-            while *watched.told.lock().unwrap() == Some(What::Starting) && !watched.end.is_finished() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(20), begun).await.expect("nothing was told of it");
+        until("the watch begins", || !watched.told.lock().unwrap().is_empty() || watched.end.is_finished()).await;
         watched
     }
 
@@ -223,8 +203,9 @@ async fn what_hangs(bed: &Bed) {
     bed.start("hangs").await.unwrap();
     let watched = bed.watch(Arc::clone(&hangs), Duration::from_millis(500)).await;
     bed.ctl("systemctl kill -sKILL --kill-who=main hangs");
-    watched.is_told(Some(What::OnItsWay("deactivating".to_owned()))).await;
+    let told = Arc::clone(&watched.told);
     let why = watched.end().await;
+    assert_eq!(told.lock().unwrap().last(), Some(&Some(What::OnItsWay("deactivating".to_owned()))));
     assert!(why.starts_with("hangs.service is deactivating for 0 s, and nobody here has asked for that"), "{why}");
     // systemd would wait for ever.
     hangs.act(Action::Stop, &Limits::default()).await.unwrap();
@@ -235,10 +216,12 @@ async fn what_a_socket_starts(bed: &Bed) {
     bed.start("idle.socket").await.unwrap();
     bed.start("idle").await.unwrap();
     let watched = bed.watch_long("idle").await;
-    for _ in 0..2 {
+    for round in 1..=2 {
         // It answers, and has nothing more to do.
         std::fs::write(bed.systemd.path("/run/idle"), "x\n").unwrap();
-        bed.becomes("idle", State::Mute).await;
+        let served = || std::fs::read_to_string(bed.systemd.path("/run/served")).ok();
+        until("the request is served", || served() == Some("x\n".repeat(round))).await;
+        until_state(&bed.unit("idle"), |state| *state == State::Mute).await;
     }
     assert!(!watched.end.is_finished(), "a good end is no failure");
     bed.ctl("systemctl stop idle.socket");

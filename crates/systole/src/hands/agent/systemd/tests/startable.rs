@@ -25,7 +25,7 @@ async fn a_unit_that_could_not_be_started_says_why_and_is_not_started() {
     crate::hands::testing::write_script(&nginx, NGINX);
     let systemd = Throwaway::boot(&units, &[("/usr/local/sbin/nginx", &nginx)]);
     let bus = bus(&systemd);
-    systemd.run(&["systemctl", "mask", "good2.service"]);
+    assert!(systemd.run(&["systemctl", "mask", "good2.service"]).status.success());
     for (name, why) in [
         ("good", None),
         ("maybe", None),

@@ -24,9 +24,8 @@ impl Throwaway {
     /// Boots with these files, each with its text, and these programs, each at a path inside.
     pub fn boot(files: &[(&str, &str)], programs: &[(&str, &Path)]) -> Throwaway {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
-        for needed in ["/lib/systemd/systemd", "/usr/bin/dbus-daemon"] {
-            assert!(Path::new(needed).exists(), "this test needs {needed} (apt install systemd dbus)");
-        }
+        systole_lab::require_program("/lib/systemd/systemd");
+        systole_lab::require_program("/usr/bin/dbus-daemon");
         let turn = Turn::take();
         let dir = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
@@ -105,7 +104,7 @@ impl Drop for Throwaway {
 
 /// Waits until a condition holds, not for ever; says whether it did.
 pub fn soon(mut condition: impl FnMut() -> bool) -> bool {
-    let end = Instant::now() + Duration::from_secs(30);
+    let end = Instant::now() + Duration::from_secs(60);
     while !condition() {
         if Instant::now() > end {
             return false;

@@ -2,11 +2,22 @@
 
 use super::*;
 use crate::hands::network::testing::spec;
+use std::cell::Cell;
 
 const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
 
-/// A lease of two seconds that was granted this long ago.
+thread_local! {
+    static STOPPED_AT_NS: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// The clock of leases in unit tests: the real one, unless [`granted`] has stopped it on this thread.
+pub fn monotonic_ns() -> u64 {
+    STOPPED_AT_NS.get().unwrap_or_else(systole_sys::wait::monotonic_ns)
+}
+
+/// A lease of two seconds that was granted this long ago. The clock stops, because the tests compare whole seconds.
 fn granted(ago_ms: u64) -> Leases {
+    STOPPED_AT_NS.set(Some(1000 * SECOND_NS));
     let mut leases = Leases::new(Some(2));
     leases.grant(IP, monotonic_ns() - ago_ms * 1_000_000);
     leases
@@ -33,7 +44,7 @@ fn a_lease_that_is_not_renewed_ends() {
 fn maintenance_extends_what_was_granted() {
     let (mut leases, specs, until_ns) = (granted(3000), [spec("192.0.2.7")], monotonic_ns() + 600 * SECOND_NS);
     leases.extend(&specs, until_ns);
-    assert!(matches!(state(&leases), (true, Some(598..))));
+    assert_eq!(state(&leases), (true, Some(600)));
     leases.extend(&[], 0);
     assert_eq!(state(&leases), (false, Some(0)));
     leases.end(IP);

@@ -24,7 +24,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<Strin
 fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() {
     in_private_network(|| async {
         cable();
-        let (network, mut reports) = node(Some(9));
+        let (network, mut reports) = node(Some(600));
         for (word, net) in [("10.9.0.7/24/left", "10.9.0.7/24"), ("fd09::7/64/left", "fd09::7/64")] {
             let specs = [spec(word)];
             let ends = || {
@@ -60,7 +60,7 @@ fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() 
             assert_eq!(next(&mut reports).await, (vec![], vec![]));
         }
         // One that is there already, with an end that somebody else gave it.
-        ip("addr add 10.9.0.8/24 dev left valid_lft 30 preferred_lft 30");
+        ip("addr add 10.9.0.8/24 dev left valid_lft 600 preferred_lft 600");
         network.take(&[spec("10.9.0.8/24/left")]).await.unwrap();
         let shown = ip("-o addr show dev left to 10.9.0.8");
         assert!(shown.contains("valid_lft forever"), "{shown}");

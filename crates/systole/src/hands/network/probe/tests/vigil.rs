@@ -3,14 +3,15 @@
 use super::{DROP_UNNAMED, Probed};
 use crate::hands::network::Network;
 use crate::hands::network::testing::{Far, node, spec};
-use crate::hands::testing::{cable, in_private_network, ip, until};
+use crate::hands::testing::{Lockstep, VirtualTime, cable, in_private_network, ip, lockstep, until};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::os::fd::AsFd as _;
-use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::Arc;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_sys::netlink::Netlink;
 use systole_sys::probe::Prober;
+use tokio::sync::Barrier;
 
 const SPAN: Duration = Duration::from_millis(900);
 
@@ -49,30 +50,38 @@ impl Machine {
     }
 }
 
-/// The second machine, which begins when it has heard `heard` questions for one address, and takes nothing before it is told to.
-/// It says on `asked` when it listens, and when it has asked.
-fn second(groups: u8, heard: usize, network: &std::fs::File, asked: &Sender<()>, go: &Receiver<()>) -> usize {
-    move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
-    let wire = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
-    asked.send(()).unwrap();
+/// Takes the groups before or after the other machine, once both have probed.
+async fn takes_in_turn(machine: &Machine, goes_first: bool, both: &Barrier) -> usize {
+    both.wait().await;
+    let before = if goes_first { machine.takes().await } else { 0 };
+    both.wait().await;
+    let taken = if goes_first { before } else { machine.takes().await };
+    both.wait().await;
+    taken
+}
+
+/// The second machine, which begins when it has heard `heard` questions for one address.
+fn second(groups: u8, heard: usize, goes_first: bool, wire: &Prober, both: &Barrier, clock: Lockstep) -> usize {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+        let _time = VirtualTime::in_lockstep(clock);
         let (mut machine, mut questions) = (Machine::new(groups, "right"), 0);
         let first = machine.groups[0][0].ip;
+        both.wait().await;
         until("questions of the first one", || {
             questions += wire.heard().unwrap().iter().filter(|heard| heard.wants == Some(first)).count();
             questions >= heard
         })
         .await;
         machine.asks().await;
-        asked.send(()).unwrap();
-        go.recv().unwrap();
-        machine.takes().await
+        takes_in_turn(&machine, goes_first, both).await
     })
 }
 
 /// How many groups each of the two took. `first`: the first one takes first. `stall`: it stands still before that.
+///
+/// Each machine needs a thread for its network namespace. Their virtual clocks run in lockstep.
 fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
-    let (tell, told) = channel();
+    let (tell, told) = std::sync::mpsc::channel();
     in_private_network(move || async move {
         cable();
         // The lower one goes first.
@@ -81,22 +90,25 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
         let other = Far::with(&["10.9.0.2/24"]);
         other.run(DROP_UNNAMED);
         let network = std::fs::File::open(format!("/proc/{}/ns/net", other.0.id())).unwrap();
-        let ((tell_asked, asked), (go, begins)) = (channel(), channel());
-        let later = std::thread::spawn(move || second(groups, heard, &network, &tell_asked, &begins));
-        // Otherwise a busy machine lets it miss the questions that it waits for.
-        asked.recv().unwrap();
+        let ([our_clock, their_clock], both) = (lockstep(), Arc::new(Barrier::new(2)));
+        let their_both = Arc::clone(&both);
+        let later = std::thread::spawn(move || {
+            move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
+            let wire = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+            second(groups, heard, !first, &wire, &their_both, their_clock)
+        });
+        let time = VirtualTime::in_lockstep(our_clock);
         let mut machine = Machine::new(groups, "left");
+        both.wait().await;
         machine.asks().await;
-        // It does not run while it waits for the other one, however long that takes on a busy machine.
-        tokio::task::yield_now().await;
-        asked.recv().unwrap();
-        std::thread::sleep(stall);
+        // To a process that was stopped, its clock seems to jump.
+        tokio::time::advance(stall).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
-        let before = if first { machine.takes().await } else { 0 };
-        go.send(()).unwrap();
-        let theirs = later.join().unwrap();
-        let ours = if first { before } else { machine.takes().await };
-        tell.send([ours, theirs]).unwrap();
+        let ours = takes_in_turn(&machine, first, &both).await;
+        // The other clock must not wait for this one while this thread blocks.
+        drop(time);
+        tokio::task::yield_now().await;
+        tell.send([ours, later.join().unwrap()]).unwrap();
     });
     told.recv().unwrap()
 }
