@@ -120,7 +120,9 @@ fn connect(socket: &Path, within: Duration) -> io::Result<UnixStream> {
     let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
     // The queue of a stopped daemon may be full, and waiting for a place in it has no end of its own.
     set_socket_timeout(&stream, Timeout::Send, Some(within))?;
-    rustix::net::connect(&stream, &SocketAddrUnix::new(socket)?)?;
+    let address = SocketAddrUnix::new(socket)?;
+    // With a timeout set, even a stop and continue of this process interrupts the call.
+    rustix::io::retry_on_intr(|| rustix::net::connect(&stream, &address))?;
     Ok(stream.into())
 }
 

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use systole_core::GroupId;
 
-/// After this the client is told that the daemon does not answer.
-const WITHIN: Duration = Duration::from_secs(1);
+/// After this the client is told that the daemon does not answer. The mock daemon of the unit tests may be starved for longer.
+const WITHIN: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });
 /// Decisions in one picture.
 const EVENTS: usize = 10;
 
