@@ -9,6 +9,7 @@ mod tests;
 use crate::bridge::ToHeart;
 use crate::machine::random;
 use crate::text::clean;
+use crate::timer::Timer;
 use bucket::Bucket;
 use shell::Shell;
 use std::path::Path;
@@ -20,7 +21,7 @@ use systole_core::{Creation, GroupId, Input, Made, Newest, NodeName, Reply};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// After this time a question is given up, and its process is killed.
-const DEADLINE: Duration = Duration::from_secs(10);
+const DEADLINE: Timer = Timer::new("witness-store-timeout", Duration::from_secs(10));
 pub const LATE: &str = "it does not answer within";
 /// Numbers that are left when older ones are removed.
 const KEPT: usize = 8;
@@ -126,8 +127,8 @@ impl Folder {
                 Way::Bucket(bucket) => bucket.ask(verb).await,
             }
         };
-        let late = || format!("{LATE} {} s", DEADLINE.as_secs());
-        tokio::time::timeout(DEADLINE, asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))
+        let late = || format!("{LATE} {} s", DEADLINE.get().as_secs());
+        tokio::time::timeout(DEADLINE.get(), asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))
     }
 
     /// A creation counts only if its word stands in the newest number: an old number is free again once it was removed.

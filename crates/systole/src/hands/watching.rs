@@ -231,9 +231,9 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
 
 /// Shows a web server as degraded while it keeps a question waiting for long. It may only be busy, so nothing else follows.
 async fn show_silence(runner: &Runner, at: usize, agent: &Agent, question: &Question) -> Infallible {
-    sleep(server::SLOW).await;
-    let why =
-        format!("no answer from {question} for more than {} s; look at its load and its log", server::SLOW.as_secs());
+    let slow = server::SLOW.get();
+    sleep(slow).await;
+    let why = format!("no answer from {question} for more than {} s; look at its load and its log", slow.as_secs());
     let has_answered = runner.memory().answered.contains(&at);
     let _shown = has_answered.then(|| runner.under_way(at, agent, What::Degraded(why)));
     std::future::pending().await

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 /// A machine that boots has other things to do.
 const FIRST: Timer = Timer::new("preflight-first", Duration::from_secs(20));
-const PERIOD: Duration = Duration::from_secs(600);
+const PERIOD: Timer = Timer::new("preflight-period", Duration::from_secs(600));
 /// What could not be started is looked at again soon: somebody may be in the middle of a change, and who mends it wants to see it.
 const AGAIN: Timer = Timer::new("preflight-retry", Duration::from_secs(15));
 /// Between two services, so that many of them are no load.
@@ -29,7 +29,7 @@ pub(super) async fn foresee(shared: Arc<Shared>, runners: Vec<Arc<Runner>>) {
         for runner in &runners {
             runner.foresee(&shared, &mut suspected).await;
         }
-        sleep(if suspected.is_empty() { PERIOD } else { AGAIN.get() }).await;
+        sleep(if suspected.is_empty() { PERIOD.get() } else { AGAIN.get() }).await;
     }
 }
 

@@ -5,6 +5,7 @@ use super::subject::Subject;
 use crate::hands::news::{Fact, Weight, Words};
 use crate::text::{clean, several};
 use crate::time::span;
+use crate::timer::Timer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_core::output::{GroupChange, MaintenanceStep};
@@ -16,7 +17,7 @@ const QUIET: Duration = Duration::from_secs(3);
 /// What takes longer is told while it goes on.
 const LONGEST: Duration = Duration::from_secs(60);
 /// After a failure nobody waits for the end: where a service fails everywhere it is tried again and again.
-const FAILED: Duration = Duration::from_secs(8);
+const FAILED: Timer = Timer::new("notification-after-failure", Duration::from_secs(8));
 /// Events that are kept for one notice, and the lines that it shows. What is beyond is counted.
 const EVENTS: usize = 2048;
 const LINES: usize = 40;
@@ -274,7 +275,7 @@ impl Gather {
     pub fn due(&self) -> Option<Instant> {
         let (first, last) = self.span?;
         let over = if self.under_way.is_empty() { (last + QUIET).min(first + LONGEST) } else { first + LONGEST };
-        Some(self.failed.map_or(over, |failed| over.min(failed + FAILED)))
+        Some(self.failed.map_or(over, |failed| over.min(failed + FAILED.get())))
     }
 
     /// All of it, and when it began; nothing where nothing of it is news.

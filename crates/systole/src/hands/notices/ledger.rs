@@ -5,6 +5,7 @@
 use super::gather::{Batch, Happened};
 use super::subject::Subject;
 use crate::hands::news::Fact;
+use crate::timer::Timer;
 use crate::verdict::stands::{Stands, stands};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,12 +17,12 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Notices about one subject within an hour.
 const FEW: usize = 3;
 /// While something is down, it is looked at again after this time.
-const LOOK: Duration = Duration::from_secs(5);
+const LOOK: Timer = Timer::new("notification-outage-poll", Duration::from_secs(5));
 /// A service that nobody has may be on its way from one node to the other, and one that somebody tries to start may be slow.
 const SURE: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(60);
 /// What fails again and again is tried each ten seconds, and runs for some of them: it is back when it has run this long.
-const STEADY: Duration = Duration::from_secs(20);
+const STEADY: Timer = Timer::new("notification-recovered", Duration::from_secs(20));
 /// The same where it went down again within the hour.
 const STEADIER: Duration = Duration::from_secs(300);
 /// A node that stays away this long does not flap, so no limit holds that back.
@@ -121,7 +122,7 @@ impl Ledger {
         let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
         let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
         let away = self.lately.values().filter_map(|lately| Some(lately.away.as_ref()?.1));
-        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + LOOK)).min()
+        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + LOOK.get())).min()
     }
 
     /// What is to be told, by what has happened, how it stands, and what people know.
@@ -187,7 +188,7 @@ impl Ledger {
         if outage.told.is_some() {
             let since = *outage.back.get_or_insert(now.at);
             let again = self.over.get(key).is_some_and(|over| now.at.duration_since(*over) < HOUR);
-            if now.at.duration_since(since) < if again { STEADIER } else { STEADY } {
+            if now.at.duration_since(since) < if again { STEADIER } else { STEADY.get() } {
                 return;
             }
             telling.back.insert(key.to_owned(), ms(since - outage.since));

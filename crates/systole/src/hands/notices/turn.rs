@@ -3,6 +3,7 @@
 //! Not here: what is told (ledger), the words between nodes (asides).
 
 use super::ledger::Telling;
+use crate::timer::Timer;
 use crate::verdict::stands::{Stands, stands};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,10 +12,10 @@ use systole_core::{NodeState, Status};
 use tokio::time::Instant;
 
 /// The head start of the other node: longer than a notice takes, shorter than anybody would notice.
-const LEFT: Duration = Duration::from_secs(15);
+const LEFT: Timer = Timer::new("notification-head-start", Duration::from_secs(15));
 /// A node that has just started does not know how long a service was down; the other one may.
 const YOUNG_MS: u64 = 300_000;
-const LEFT_BY_THE_YOUNG: Duration = Duration::from_secs(20);
+const LEFT_BY_THE_YOUNG: Timer = Timer::new("notification-after-start", Duration::from_secs(20));
 /// Words of others that are remembered: of an hour, and no more than that.
 const KEPT: (usize, Duration) = (10_000, Duration::from_secs(3600));
 
@@ -28,7 +29,7 @@ pub fn left(telling: &Telling, status: &Status) -> Duration {
     let groups = || status.groups.iter().filter(|group| telling.concerns(&group.key));
     let saw_it_begin = |period: &Period| period.on.is_none() && period.exact && period.for_ms < status.uptime_ms;
     let knows = groups().any(|group| group.period.as_ref().is_some_and(saw_it_begin));
-    let young = if status.uptime_ms < YOUNG_MS && !knows { LEFT_BY_THE_YOUNG } else { Duration::ZERO };
+    let young = if status.uptime_ms < YOUNG_MS && !knows { LEFT_BY_THE_YOUNG.get() } else { Duration::ZERO };
     let serves =
         |node| groups().any(|group| stands(group, &status.node) == Stands::Served && group.owners.contains(node));
     let first = status.nodes.iter().find(|node| node.me || able.clone().any(|other| other.name == node.name));
@@ -36,7 +37,7 @@ pub fn left(telling: &Telling, status: &Status) -> Duration {
         return young;
     }
     // Of two that have both just been started one is still the first.
-    young + LEFT
+    young + LEFT.get()
 }
 
 /// What other nodes have told people, by digests, and when we heard so.

@@ -4,12 +4,13 @@
 use super::{FIRST, Question, STARVED};
 use crate::hands::agent::process::Turn;
 use crate::machine::listening;
+use crate::timer::Timer;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Visitors have given up by then.
-pub const SLOW: Duration = Duration::from_secs(30);
+pub const SLOW: Timer = Timer::new("web-server-slow", Duration::from_secs(30));
 /// However busy it is, it has said something within this time: what its pages wait for has limits of its own, a minute mostly.
 pub const SILENT: Duration = Duration::from_secs(120);
 
