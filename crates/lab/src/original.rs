@@ -4,6 +4,7 @@
 
 use crate::node::Node;
 use crate::process::Finished;
+use crate::skip::skip;
 use anyhow::{Context, Result, bail};
 use std::fs::File;
 use std::path::Path;
@@ -41,11 +42,13 @@ pub struct Original<'a> {
 }
 
 impl<'a> Original<'a> {
-    /// Why it cannot run here; nothing if it can.
-    pub fn missing() -> Option<String> {
-        let absent = |path: &&str| !Path::new(*path).exists();
-        let path = [DAEMON, INIT, "/etc/ha.d/shellfuncs", "/etc/init.d/apache2"].into_iter().find(absent)?;
-        Some(format!("{path} is missing: run packaging/setup-test.sh, which installs Heartbeat 3.0.6 and Apache"))
+    /// Skips the calling test unless Heartbeat and Apache are installed.
+    #[track_caller]
+    pub fn require() {
+        let needed = [DAEMON, INIT, "/etc/ha.d/shellfuncs", "/etc/init.d/apache2"];
+        if let Some(path) = needed.into_iter().find(|path| !Path::new(path).exists()) {
+            skip(format_args!("{path} is missing: packaging/setup-test.sh installs Heartbeat 3.0.6 and Apache"));
+        }
     }
 
     /// Puts what its package owns below /etc and /var on the machine's disk, with modes and owners, files that an

@@ -35,9 +35,7 @@ macro_rules! scenarios {
         $(#[$more])?
         fn $test() {
             use crate::interop::member::Kind;
-            if crate::interop::pair::possible(concat!(stringify!($name), "::", stringify!($test))) {
-                crate::interop::$module::$name((Kind::$alpha, Kind::$beta));
-            }
+            crate::interop::$module::$name((Kind::$alpha, Kind::$beta));
         }
     };
 }

@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use super::member::Kind;
-use super::pair::{DEADTIME, Kinds, Pair, pair};
+use super::pair::{Kinds, Pair, pair};
 use std::time::Instant;
 use systole_lab::Node;
 
@@ -28,14 +28,20 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     let mut pair = pair(kinds, &Files { auto_failback, ..Files::default() });
     pair.up();
     pair.calm();
+    if kinds.1 == Kind::Ours {
+        // The signal of the null-modem counts only if the last heartbeat on the network was not overdue.
+        pair.wait("a fresh heartbeat", |pair| {
+            pair.beta.status().node("alpha").link("eth0").last_beat_ms.is_some_and(|age| age < 100)
+        });
+    }
     let from = Instant::now();
     pair.alpha.power_cut();
     pair.page("beta", from);
     if kinds.1 == Kind::Ours {
-        // The null-modem tells of it, whichever daemon ran there.
-        let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
-        println!("power cut to page: {outage:?}");
-        assert!(outage < DEADTIME / 2, "{outage:?}\n{}", pair.logs());
+        // The failover did not wait for deadtime, whichever daemon ran there.
+        pair.wait("the null-modem as the ground of the failover", |pair| {
+            pair.beta.log().contains("alpha has no power: its end of /dev/ttyS0 went dead")
+        });
     }
     pair.settled("beta");
     pair.alpha.node.power_on().unwrap();
@@ -91,7 +97,7 @@ pub fn killed(kinds: Kinds) {
     pair.alpha.kill();
     if kinds == (Kind::Original, Kind::Ours) {
         pair.wait("beta to see alpha dead", |pair| pair.beta.sees("alpha") == "dead");
-        pair.calm();
+        pair.wait("beta to find the address in use", |pair| pair.beta.why().contains("answers for"));
         assert_eq!(pair.holders.now().unwrap(), ["alpha"], "its address is alive, and so is the service");
         assert!(pair.beta.apache().is_empty());
     } else {

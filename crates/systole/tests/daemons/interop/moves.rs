@@ -91,6 +91,13 @@ pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
 fn handed_over(pair: &mut Pair) {
     pair.calm();
+    switchover_by_stop(pair);
+    pair.settled("beta");
+    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
+}
+
+/// Stops the daemon of alpha. Beta must serve because of the shutdown notice, and not after a deadtime.
+pub fn switchover_by_stop(pair: &mut Pair) {
     let (from, known) = (Instant::now(), pair.beta.original().log().len());
     pair.alpha.stop();
     pair.page("beta", from);
@@ -98,8 +105,6 @@ fn handed_over(pair: &mut Pair) {
     let said = pair.beta.original().log().split_off(known);
     let before = said.split_once("Received shutdown notice from 'alpha'").map(|(before, _)| before);
     assert!(before.is_some_and(|said| !said.contains("is dead")), "a stop looks like a death: {}", pair.logs());
-    pair.settled("beta");
-    assert_eq!(pair.alpha.apache(), [0; 0], "{}", pair.logs());
 }
 
 /// Two groups, each with a home of its own: together, apart, and after the loss of either machine.

@@ -14,7 +14,6 @@ use systole_lab::{Holders, Original, Turn, last_lines};
 
 /// Of the second group, where there is one.
 pub const SECOND: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
-pub const DEADTIME: Duration = Duration::from_secs(4);
 /// How long a test waits for what must come before it gives up.
 const PATIENCE: Duration = Duration::from_secs(90);
 
@@ -34,6 +33,7 @@ wraps!(Pair, crate::pair::Pair<Member>);
 
 /// A pair with its files written and nothing started.
 pub fn pair(kinds: Kinds, files: &Files) -> Pair {
+    Original::require();
     let second = Arc::new(Holders::new(SECOND).unwrap());
     let inner = crate::pair::Pair::new(Some(Turn::take()), PATIENCE, |mut node| {
         node.watched_by(&second).unwrap();
@@ -116,15 +116,16 @@ impl Pair {
         self.wait(&format!("the second group at {who} alone"), |pair| pair.second.now().unwrap() == [who]);
     }
 
-    /// Nobody but `who` has answered, and nobody else has held the address, since `from`.
+    /// Since `from` only `who` has answered and held the address, and neither its address nor its Apache was set up again.
     pub fn undisturbed(&self, who: &str, from: Instant) {
-        let others = self.prober.look(|seen| {
-            let recent = seen.answers.iter().filter(|answer| answer.asked > from);
-            recent.filter(|answer| answer.who.as_deref() != Some(who)).count()
-        });
-        assert_eq!(others, 0, "requests without a page of {who}\n{}", self.logs());
+        self.inner.undisturbed(who, from);
         self.never_two(from);
-        assert_eq!(self.holders.now().unwrap(), [who], "{}", self.logs());
+        assert_eq!(self.holders.gained(from, Instant::now()).unwrap(), 0, "the address came back\n{}", self.logs());
+        // Apache writes this file at every start.
+        let pid_file = format!("/proc/{}/root/run/apache2/apache2.pid", self.member(who).node.pid().unwrap());
+        let since = from.elapsed();
+        let age = std::fs::metadata(pid_file).unwrap().modified().unwrap().elapsed().unwrap();
+        assert!(age > since, "Apache was restarted {age:?} ago\n{}", self.logs());
     }
 
     /// No two machines have held an address at once since `from`.
@@ -189,19 +190,6 @@ impl Pair {
                 "{rejects:#?}{}",
                 String::from_utf8_lossy(&done.stderr)
             );
-        }
-    }
-}
-
-/// Can this run here? If not it is said past the capture, so that it cannot be overlooked.
-pub fn possible(name: &str) -> bool {
-    use std::io::Write as _;
-    match Original::missing() {
-        None => true,
-        Some(reason) => {
-            // Not by eprintln!, which the test harness would keep to itself.
-            let _ = std::io::stderr().write_all(format!("SKIPPED {name}: {reason}\n").as_bytes());
-            false
         }
     }
 }

@@ -2,14 +2,30 @@
 
 use super::files::Files;
 use super::member::Kind;
-use super::pair::{DEADTIME, Kinds, Pair, pair};
-use std::time::Instant;
+use super::moves::switchover_by_stop;
+use super::pair::{Kinds, Pair, pair};
+use std::time::{Duration, Instant};
+use systole_lab::Turn;
 
 /// A pair of the first kind becomes a pair of the second: the idle machine first, then the other. With two of one kind
 /// it is the restart of one daemon after the other, and the same is expected.
 pub fn replace(kinds: Kinds) {
-    // How long the page is away is measured.
-    let _quiet = systole_lab::Turn::quiet();
+    replace_daemons(kinds);
+}
+
+#[test]
+#[ignore = "make bench-lab"]
+fn no_outage_of_a_replacement_lasts_a_deadtime() {
+    let _quiet = Turn::quiet();
+    for kinds in [(Kind::Original, Kind::Ours), (Kind::Ours, Kind::Original)] {
+        let outage = replace_daemons(kinds);
+        println!("{kinds:?}: longest outage {outage:?}");
+        assert!(outage < Duration::from_secs(4), "{kinds:?}: {outage:?}");
+    }
+}
+
+/// Returns the longest outage.
+fn replace_daemons(kinds: Kinds) -> Duration {
     let (old, new) = kinds;
     let mut pair = pair((old, old), &Files::default());
     pair.up();
@@ -24,7 +40,6 @@ pub fn replace(kinds: Kinds) {
     let moves = moves(&pair, from);
     assert_eq!(moves, ["alpha", "beta", "alpha"], "two planned moves and no more\n{}", pair.logs());
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < DEADTIME, "a planned move must not look like a death: {gap:?}\n{}", pair.logs());
     pair.never_two(from);
     if new == Kind::Ours {
         pair.wait("both to know that they speak claims", |pair| {
@@ -42,11 +57,16 @@ pub fn replace(kinds: Kinds) {
         assert!(!log.contains("replay"), "{}", pair.logs());
     }
     pair.done(super::moves::LEFT);
+    gap.length
 }
 
 /// Clean stop, the other daemon, start.
 fn change(pair: &mut Pair, name: &str, new: Kind) {
-    pair.member_mut(name).stop();
+    if name == "alpha" {
+        switchover_by_stop(pair);
+    } else {
+        pair.member_mut(name).stop();
+    }
     pair.forgive_inverted();
     if name == "alpha" && new == Kind::Original {
         // An original that hears of a start while it still takes over never gives anything back.
