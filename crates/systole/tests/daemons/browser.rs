@@ -4,7 +4,7 @@
 use crate::pair::{Member, Pair, write};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use systole_lab::{Machine, Node, Process};
+use systole_lab::{Machine, Node, Process, require_program};
 
 pub const WORD: &str = "a-word-that-nobody-guesses";
 const FLAGS: &str = "--headless --disable-gpu --disable-quic --no-first-run --no-sandbox --disable-dev-shm-usage \
@@ -12,6 +12,7 @@ const FLAGS: &str = "--headless --disable-gpu --disable-quic --no-first-run --no
 
 /// Serves the page on all addresses of that node.
 pub fn serve(pair: &Pair, member: &Member) -> Process {
+    require_program("curl");
     write(&member.node, "webtoken", WORD, 0o600);
     let other = if member.name() == "alpha" { "192.168.1.2 beta" } else { "192.168.1.1 alpha" };
     member.sh(&format!("echo {other} >>/etc/hosts"));
@@ -28,6 +29,7 @@ pub struct Browser {
 
 impl Browser {
     pub fn open(pair: &Pair) -> Browser {
+        ["chromium", "chromedriver", "curl"].into_iter().for_each(require_program);
         let phone = Machine { name: "phone".into(), address: "192.168.1.50/24".into(), program: None, serial: None };
         let mut phone = pair.lab.machine(phone).unwrap();
         phone.power_on().unwrap();
@@ -35,11 +37,11 @@ impl Browser {
         let mut browser = Browser { session: String::new(), _driver: driver, phone };
         let flags: Vec<&str> = FLAGS.split(' ').collect();
         let wanted = json!({ "capabilities": { "alwaysMatch": { "goog:chromeOptions": { "args": flags } } } });
-        pair.wait("a browser", |_| {
-            let answer = browser.call("", &wanted);
-            browser.session.extend(answer["sessionId"].as_str().map(|id| format!("/{id}/")));
-            Ok(!browser.session.is_empty())
-        });
+        let ready = ["curl", "-sf", "http://127.0.0.1:9515/status"];
+        pair.wait("chromedriver", |_| Ok(browser.phone.run(&ready)?.code() == Some(0)));
+        let answer = browser.call("", &wanted);
+        browser.session =
+            format!("/{}/", answer["sessionId"].as_str().unwrap_or_else(|| panic!("no browser: {answer}")));
         browser.look_like(360, "light");
         browser
     }
@@ -47,7 +49,7 @@ impl Browser {
     fn call(&self, what: &str, body: &Value) -> Value {
         let url = format!("http://127.0.0.1:9515/session{}{what}", self.session);
         let said = self.phone.run(&["curl", "-sS", "-m", "50", "--json", &body.to_string(), &url]).unwrap();
-        serde_json::from_str::<Value>(&said.out).map(|answer| answer["value"].clone()).unwrap_or_default()
+        serde_json::from_str::<Value>(&said.out).unwrap_or_else(|_| panic!("{what}: {said:?}"))["value"].take()
     }
 
     fn devtools(&self, command: &str, parameters: &Value) -> Value {

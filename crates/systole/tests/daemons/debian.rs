@@ -29,6 +29,9 @@ const CLUB: &str = "#!/bin/sh\necho $1 >>/run/club.calls\ncase $1 in\n\
 
 #[test]
 fn what_runs_is_known_from_what_runs() {
+    ["pg_ctlcluster", "mariadbd", "redis-server"].into_iter().for_each(systole_lab::require_program);
+    let version = crate::postgresql::version();
+    let cluster = format!("postgresql@{version}-main");
     let mut files = vec![
         ("/etc/systemd/system/redis-server.service.d/test.conf", REDIS),
         ("/etc/systemd/system/container.service", CONTAINER),
@@ -72,7 +75,7 @@ fn what_runs_is_known_from_what_runs() {
     ["postgresql", "shop", "mariadb", "redis-server"].into_iter().for_each(serves);
 
     for (server, why) in [
-        ("postgresql@15-main", "postgresql: postgresql@15-main.service has ended"),
+        (cluster.as_str(), format!("postgresql: {cluster}.service has ended").as_str()),
         ("shop", "shop: its status says that it does not run"),
         // These are systemd's to start again.
         ("mariadb", ""),
@@ -95,8 +98,8 @@ fn what_runs_is_known_from_what_runs() {
     ["club", "postgresql"].into_iter().for_each(serves);
 
     // A node that cannot read the data does not serve them, whatever the umbrella says.
-    good(&systemd, "chown root /var/lib/postgresql/15/main");
-    good(&systemd, &format!("kill -KILL {}", pid(&systemd, "postgresql@15-main")));
+    good(&systemd, &format!("chown root /var/lib/postgresql/{version}/main"));
+    good(&systemd, &format!("kill -KILL {}", pid(&systemd, &cluster)));
     told("postgresql failed here");
     assert!(said(&systemd).contains("start of postgresql.service started nothing that runs"), "{}", said(&systemd));
 }

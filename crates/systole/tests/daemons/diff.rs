@@ -1,9 +1,10 @@
 //! `systole diff` with real daemons on two machines of the lab: what differs is shown on either node, also while the files
 //! differ; a node that does not answer is named; and no beat is late for it.
 //! Not here: losses and limits (hands, comparing).
-use crate::pair::{HARESOURCES, Member, pair, write};
+use crate::hostile::calm::Calm;
+use crate::pair::{HARESOURCES, Member, Pair, pair, write};
 use std::fmt::Write as _;
-use std::time::Instant;
+use systole_lab::Turn;
 
 fn diff(member: &Member) -> (Option<i32>, String) {
     let done = member.systole(&["diff"]);
@@ -36,8 +37,8 @@ fn lines_that_differ_are_shown_on_both_nodes() {
     assert_eq!(value["nodes"][0]["only_there"], serde_json::json!(["ha.cf: deadtime 2"]));
 }
 
-#[test]
-fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
+/// Compares files five times that take many frames each.
+fn compare_long_files() -> (Pair, Calm) {
     let mut haresources = HARESOURCES.to_owned();
     for group in 0..4 {
         haresources.push_str("beta");
@@ -51,13 +52,26 @@ fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
     pair.beta.start();
     pair.both_active();
     pair.settled("alpha");
-    let from = Instant::now();
+    let calm = Calm::from_now(&pair);
     for _ in 0..5 {
         let (code, text) = diff(&pair.alpha);
         assert!(code == Some(0) && text == "beta: the same as on alpha\n", "{code:?} {text}");
     }
-    pair.undisturbed("alpha", from);
-    assert!(!pair.alpha.said().contains("Late heartbeat"), "{}", pair.alpha.said());
+    calm.holds(&pair, "alpha", "comparisons");
+    (pair, calm)
+}
+
+#[test]
+#[ignore = "make bench-lab"]
+fn comparing_long_files_delays_no_heartbeat() {
+    let _quiet = Turn::quiet();
+    let (pair, calm) = compare_long_files();
+    calm.no_heartbeat_was_late(&pair);
+}
+
+#[test]
+fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
+    let (mut pair, _) = compare_long_files();
     pair.beta.power_cut();
     pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     let (code, text) = diff(&pair.alpha);

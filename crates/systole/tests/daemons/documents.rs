@@ -92,7 +92,8 @@ fn parses(words: &[String]) -> Result<(), String> {
     }
     let output = systole(&arguments);
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.code().is_some() && !said.contains("For more information, try '--help'") {
+    // 101 is a panic.
+    if output.status.code().is_some_and(|code| code != 101) && !said.contains("For more information, try '--help'") {
         Ok(())
     } else {
         Err(said)

@@ -1,7 +1,7 @@
 //! Fencing with real daemons, and plugs on the network that really cut the power of the lab's machines.
 //! Not here: the kinds of device (hands/fence), the rules in virtual time (scenarios).
 
-use crate::pair::{CLIENT, DEADTIME, INITDEAD, Member, Pair, pair_with, signal};
+use crate::pair::{CLIENT, DEADTIME, Member, Pair, pair_with, signal};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::io::{BufRead, BufReader, Write};
@@ -24,6 +24,7 @@ struct Rack {
 
 impl Rack {
     fn new() -> Rack {
+        systole_lab::require_program("curl");
         let line = |node: &str| {
             let at = format!("http://{CLIENT}:{PORT}/{node}");
             format!("#@ fence {node} http off={at}/off on={at}/on is={at}/is expect=OFF token=@/etc/ha.d/token\n")
@@ -99,7 +100,7 @@ impl Rack {
         let line = format!("systole {words} >/var/said 2>&1");
         let mut command = self.pair.alpha.node.spawn("command", &["sh", "-c", &line]).unwrap();
         self.wait(words, |_| !command.running());
-        let code = command.wait(DEADTIME).unwrap().and_then(|status| status.code());
+        let code = command.wait(PATIENCE).unwrap().and_then(|status| status.code());
         (code, std::fs::read_to_string(self.pair.alpha.node.disk("/var/said")).unwrap())
     }
 }
@@ -121,8 +122,8 @@ fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
     split(&rack.pair);
     rack.pair.alpha.start();
     rack.wait("alpha to give beta up", |rack| rack.pair.alpha.sees("beta") == "dead");
-    let since = Instant::now();
-    rack.wait("the time in which it would shoot", |_| since.elapsed() > 2 * INITDEAD);
+    // That it keeps to this is checked in virtual time: scenarios/fence-nobody-shoots-back.
+    rack.wait("its refusal to fence", |rack| rack.pair.alpha.why().contains("since its own start shoots nobody"));
     assert_eq!(rack.switched, ["alpha/off", "alpha/on"], "{}", rack.pair.logs());
     assert_eq!(rack.pair.holders.now().unwrap(), ["beta"], "{}", rack.pair.logs());
     rack.pair.never_two(from);

@@ -1,8 +1,9 @@
 //! An address that follows the leader of a real Patroni, with PostgreSQL and etcd, and a client that writes through it.
 //! Not here: which node leads, which is Patroni's affair; nodes without a leader in virtual time (core, sim).
 use crate::pair::{Member, Pair, pair_over, write};
+use crate::terminal::says;
 use std::time::Instant;
-use systole_lab::{Machine, Node, Process};
+use systole_lab::{Machine, Node, Process, require_program};
 
 const HARESOURCES: &str = "alpha 192.168.1.236/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n";
 /// As short as Patroni can be made: a dead leader is replaced after five seconds.
@@ -41,14 +42,15 @@ impl Third {
         self._client = Some(self.node.spawn("client", &["bash", "-c", line]).unwrap());
     }
 
-    fn rows(&self) -> u64 {
-        self.psql("select count(*) from orders").trim().parse().unwrap_or(0)
+    /// The number of rows, if the server answers.
+    fn rows(&self) -> Option<u64> {
+        self.psql("select count(*) from orders").trim().parse().ok()
     }
 
     /// The client goes on; how long was it kept waiting?
     fn goes_on(&self, pair: &Pair, after: &str) {
-        let before = self.rows();
-        pair.wait("more orders", |_| Ok(self.rows() > before.max(1) + 2));
+        let before = pair.until("the rows so far", |_| Ok(self.rows())).unwrap();
+        pair.wait("more orders", |_| Ok(self.rows().is_some_and(|rows| rows > before + 2)));
         let gaps = "select max(gap) from (select at - lag(at) over (order by at) as gap from orders) as gaps";
         println!("{after}: longest time without an order {}", self.psql(gaps).trim());
     }
@@ -57,11 +59,12 @@ impl Third {
 /// Debian's files have its page at the address of the machine alone.
 fn patroni(member: &Member, number: u8) -> Process {
     let (name, ip) = (member.node.name(), format!("192.168.1.{number}"));
+    let version = crate::postgresql::version();
     let text = format!(
         "scope: shop\nname: {name}\nrestapi: {{listen: '{ip}:8008', connect_address: '{ip}:8008'}}\n\
          etcd3: {{host: '192.168.1.3:2379'}}\n\
          bootstrap:\n  dcs: {DYNAMIC}\n  initdb: [encoding: UTF8, locale: C, wal-segsize: '1', no-sync]\n\
-         postgresql:\n  listen: '0.0.0.0:5432'\n  connect_address: '{ip}:5432'\n  bin_dir: /usr/lib/postgresql/15/bin\n  \
+         postgresql:\n  listen: '0.0.0.0:5432'\n  connect_address: '{ip}:5432'\n  bin_dir: /usr/lib/postgresql/{version}/bin\n  \
          data_dir: /run/postgres/data\n  pgpass: /run/postgres/pass\n  \
          authentication: {{superuser: {{username: postgres, password: x}}, replication: {{username: copy, password: x}}}}\n  \
          pg_hba: ['local all all trust', 'host all all 0.0.0.0/0 trust', 'host replication all 0.0.0.0/0 trust']\n  \
@@ -80,6 +83,7 @@ fn says_yes(member: &Member, number: u8, page: &str) -> bool {
 
 #[test]
 fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
+    ["etcd", "patroni", "patronictl", "pg_ctlcluster", "curl"].into_iter().for_each(require_program);
     let mut pair = pair_over("bcast eth0\n", "on", HARESOURCES);
     let mut third = Third::new(&pair);
     pair.alpha.start();
@@ -99,8 +103,9 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     let _on_alpha = patroni(&pair.alpha, 1);
     pair.wait("a replica", |pair| Ok(says_yes(&pair.alpha, 1, "replica")));
     let from = Instant::now();
-    let status = pair.alpha.systole(&["status"]);
-    assert_eq!(status.code(), Some(0), "{}", status.out);
+    // The daemon asks Patroni once a second.
+    pair.wait("alpha to know that it is a replica", |pair| Ok(pair.alpha.why().contains("answers 503")));
+    says(&pair, &pair.alpha, "everything is fine");
     let refused = pair.alpha.systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1));
     assert!(refused.err.contains("http://127.0.0.1:8008/primary answers 503"), "{}{}", refused.out, refused.err);

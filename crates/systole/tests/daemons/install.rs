@@ -151,6 +151,8 @@ struct Room {
 
 impl Room {
     fn new() -> Room {
+        // apt must find them installed: the machines reach no mirror.
+        ["strip", "dpkg-deb", "apache2", "curl"].into_iter().for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
         let package = package(directory.path(), "0.1.0-1");
         let nas = directory.path().join("nas");
@@ -165,6 +167,7 @@ impl Room {
     fn follow(&self, page: &str) {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
         let blocks = blocks(&std::fs::read_to_string(page).unwrap());
+        assert!(blocks.iter().any(|block| !block.on.is_empty()), "the page has no block for a node");
         for (block, next) in blocks.iter().zip(blocks.iter().skip(1).map(Some).chain([None])) {
             // What the page shows below a command is what the command says in the end, apart from its numbers.
             let shown = next.filter(|next| next.kind == "text").map(|next| next.text.as_str());

@@ -1,12 +1,13 @@
 //! What somebody needs who is woken at night, on two machines of the lab: one notice for one event, the history of both nodes,
 //! and a drill that leaves everything as it was, also when it is killed. Not here: the page (web).
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
-use crate::told::notices;
+use crate::services::apache_main;
+use crate::told::{collect_notices, notices, wait_until_at_rest};
 use rustix::process::Signal;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// Each notice ends with a line that no notice has.
-const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
+/// How long a process may take to end.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where such a line stands last in a history.
 fn at(told: &str, line: &str) -> usize {
@@ -17,7 +18,7 @@ fn at(told: &str, line: &str) -> usize {
 #[test]
 fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
     let mut pair = pair("off", HARESOURCES);
-    pair.write("rc.d/notice", SCRIPT, 0o755);
+    collect_notices(&mut pair);
     pair.up();
     pair.wait("the notice of the start", |pair| Ok(!notices(&pair.alpha).is_empty()));
     let before = notices(&pair.beta).len();
@@ -48,12 +49,12 @@ const SLOW: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/begun; until [ -e /
 /// Waits until a drill may begin, and begins one on alpha that is killed while beta starts the group.
 fn killed(pair: &mut Pair) {
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
-    pair.beta.node.sh("rm -f /run/go").unwrap();
+    pair.beta.sh("rm /run/go");
     let mut drill = pair.alpha.node.spawn("drill", &["systole", "drill", "--yes"]).unwrap();
     pair.wait("the group on its way", |pair| Ok(pair.beta.node.sh("[ -e /run/begun ]").unwrap().code() == Some(0)));
     drill.signal(Signal::KILL).unwrap();
-    drill.wait(crate::pair::DEADTIME).unwrap();
-    pair.beta.node.sh("touch /run/go").unwrap();
+    drill.wait(TIMEOUT).unwrap().expect("it ends");
+    pair.beta.sh("touch /run/go");
     pair.settled("beta");
 }
 
@@ -92,7 +93,7 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
     killed(&mut pair);
     let restart = pair.alpha.systole(&["restart"]);
     assert_eq!(restart.code(), Some(0), "{restart:?}");
-    pair.alpha.daemon().wait(crate::pair::DEADTIME).unwrap();
+    pair.alpha.daemon().wait(TIMEOUT).unwrap().expect("it ends");
     pair.alpha.start();
     pair.settled("alpha");
     pair.wait("its word", |pair| Ok(pair.alpha.said().contains("A drill was interrupted")));
@@ -106,8 +107,9 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
 
 #[test]
 fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
+    systole_lab::require_program("script");
     let mut pair = pair("off", HARESOURCES);
-    pair.write("rc.d/notice", SCRIPT, 0o755);
+    collect_notices(&mut pair);
     pair.up();
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let typed = "mkfifo /run/keys; exec 3<>/run/keys; printf 'y\\nn\\n' >&3";
@@ -120,6 +122,7 @@ fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
 fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
+    wait_until_at_rest(&pair);
     let from = Instant::now();
     let on = pair.beta.systole(&["maintenance", "ON", "192.168.1.236", "--for", "1h30m", "--why", "new cable"]);
     assert!(on.code() == Some(0) && on.out.contains("NOT taken over") && on.out.contains("by itself"), "{on:?}");
@@ -144,7 +147,8 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     pair.wait("hands without heart", |pair| {
         Ok(pair.alpha.said().contains("Services run on here for the next systoled"))
     });
-    std::thread::sleep(2 * crate::pair::DEADTIME);
+    // Longer than the lifetime of the address in the kernel, which follows from deadtime.
+    pair.idle(2 * crate::pair::DEADTIME).unwrap();
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     assert!(pair.alpha.apache().is_empty() && pair.beta.apache().is_empty(), "{}", pair.logs());
 
@@ -165,12 +169,13 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
 #[test]
 fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_tells_people() {
     let mut pair = pair("on", HARESOURCES);
-    pair.write("rc.d/notice", SCRIPT, 0o755);
+    collect_notices(&mut pair);
     pair.up();
+    wait_until_at_rest(&pair);
     // In its title; the other node may have it among the details of another one.
     let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NOT taken over"));
     let told = |member: &Member| notices(member).iter().filter(begins).count();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
+    let (from, apache) = (Instant::now(), apache_main(&pair.alpha));
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));
     pair.wait("a notice", |pair| Ok(told(&pair.beta) == 1));
     pair.alpha.stop();
@@ -182,7 +187,7 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     assert_eq!(pair.alpha.systole(&["maintenance", "off"]).code(), Some(0));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
+    assert_eq!(apache_main(&pair.alpha), apache, "the same Apache\n{}", pair.logs());
     assert_eq!((told(&pair.alpha), told(&pair.beta)), (0, 1), "{:?}", notices(&pair.alpha));
 }
 
@@ -190,12 +195,14 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
 fn what_a_stopped_daemon_left_running_ends_with_the_maintenance() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
+    wait_until_at_rest(&pair);
     let from = Instant::now();
     assert_eq!(pair.alpha.systole(&["maintenance", "on", "--for", "12"]).code(), Some(0));
     pair.alpha.stop();
-    pair.answering("alpha");
+    pair.page("alpha", Instant::now());
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(3), "{}", pair.logs());
-    pair.page("beta", from);
+    let moved = pair.first_page("beta", from).unwrap() - from;
+    assert!(moved > Duration::from_secs(12), "moved after {moved:?}\n{}", pair.logs());
     pair.wait("Apache to have ended on alpha", |pair| Ok(pair.alpha.apache().is_empty()));
     pair.settled("beta");
 }
@@ -204,11 +211,12 @@ fn what_a_stopped_daemon_left_running_ends_with_the_maintenance() {
 fn a_maintenance_ends_by_itself_and_then_a_dead_owner_is_replaced() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
-    let (from, span) = (Instant::now(), std::time::Duration::from_secs(12));
+    wait_until_at_rest(&pair);
+    let (from, span) = (Instant::now(), Duration::from_secs(12));
     let on = pair.alpha.systole(&["maintenance", "on", "--for", "12"]);
     assert_eq!(on.code(), Some(0), "{on:?}");
     pair.alpha.power_cut();
-    pair.page("beta", from);
-    assert!(from.elapsed() > span, "{:?}\n{}", from.elapsed(), pair.logs());
+    let moved = pair.first_page("beta", from).unwrap() - from;
+    assert!(moved > span, "moved after {moved:?}\n{}", pair.logs());
     pair.settled("beta");
 }

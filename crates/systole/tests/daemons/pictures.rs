@@ -55,7 +55,7 @@ fn break_apache(pair: &Pair) {
 }
 
 #[test]
-#[ignore = "packaging/pictures.sh says where they go"]
+#[ignore = "make pictures"]
 fn a_power_cut_and_then_a_shop_that_fails_everywhere() {
     let (mut pair, browser) = new("", "");
     let _pages = pair.both().map(|member| serve(&pair, member));
@@ -75,7 +75,7 @@ fn a_power_cut_and_then_a_shop_that_fails_everywhere() {
 }
 
 #[test]
-#[ignore = "packaging/pictures.sh says where they go"]
+#[ignore = "make pictures"]
 fn both_lose_power_and_one_comes_back() {
     let (mut pair, browser) = new("", "");
     let _page = serve(&pair, &pair.beta);
@@ -98,7 +98,7 @@ fn both_lose_power_and_one_comes_back() {
 }
 
 #[test]
-#[ignore = "packaging/pictures.sh says where they go"]
+#[ignore = "make pictures"]
 fn a_split_brain() {
     let (pair, browser) = new("#@ probe off\n", "");
     let _page = serve(&pair, &pair.beta);
@@ -111,7 +111,7 @@ fn a_split_brain() {
 }
 
 #[test]
-#[ignore = "packaging/pictures.sh says where they go"]
+#[ignore = "make pictures"]
 fn the_last_of_fifty_groups_fails() {
     let more: String =
         (101..150).map(|at| format!("alpha IPaddr2::192.168.1.{at}/24/eth0\n#@ name=site{at}\n")).collect();

@@ -11,21 +11,11 @@ mod site;
 mod systole;
 
 use crate::pair::{ADDRESS, signal};
-use disk::Disk;
 use rustix::process::Signal;
-use site::{ALPHA, BETA, Site, version};
-use std::io::Write;
+pub use site::version;
+use site::{ALPHA, BETA, Site};
 use std::time::Instant;
 use systole::{Systole, copy, psql};
-
-fn site(keeper: &'static Systole) -> Option<Site> {
-    if !Disk::can_be_made() {
-        // Past the capture of the test harness.
-        let _ =
-            writeln!(std::io::stderr(), "SKIPPED PostgreSQL: its disks are loop devices, and this machine has none");
-    }
-    Disk::can_be_made().then(|| Site::new(keeper))
-}
 
 /// That machine serves the clients, and has every row that was ever confirmed.
 #[track_caller]
@@ -46,7 +36,7 @@ fn timed(site: &Site, what: &str, from: Instant) {
 
 #[test]
 fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
-    let Some(mut site) = site(&Systole::Mounted) else { return };
+    let mut site = Site::new(&Systole::Mounted);
     let (begun, before) = (Instant::now(), [ALPHA, BETA].map(|machine| landmark(&site, machine)));
     for (from, to) in [(ALPHA, BETA), (BETA, ALPHA)] {
         let asked = Instant::now();
@@ -59,9 +49,9 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
     // It can be typed again at any time, and anywhere.
     site.pair.both().into_iter().for_each(|member| _ = member.sh("cd /etc; systole --config-dir ha.d copy setup"));
 
-    let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64());
-    signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL);
-    site.wait("a new line", || copy(&site, ALPHA)["number"].as_u64() > number);
+    let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64().unwrap());
+    assert!(signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
+    site.wait("a new line", || copy(&site, ALPHA)["number"].as_u64().is_some_and(|new| new > number));
     site.heals();
     timed(&site, "server of the standby killed", killed);
 
@@ -78,9 +68,9 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
 
 #[test]
 fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
-    let Some(site) = site(&Systole::Seldom) else { return };
+    let site = Site::new(&Systole::Seldom);
     let killed = Instant::now();
-    signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL);
+    assert!(signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
     site.wait("its failure", || site.at(ALPHA).said().contains("its status says that it does not run"));
     site.heals();
     serves_all(&site, site.writer());
@@ -93,7 +83,7 @@ fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
 
 #[test]
 fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
-    let Some(mut site) = site(&Systole::Mounted) else { return };
+    let mut site = Site::new(&Systole::Mounted);
     let before = landmark(&site, ALPHA);
     // Something that only alpha has, and that nobody was promised.
     psql(&site, ALPHA, "checkpoint");
@@ -115,7 +105,7 @@ fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
 
 #[test]
 fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside() {
-    let Some(mut site) = site(&Systole::Mounted) else { return };
+    let mut site = Site::new(&Systole::Mounted);
     site.power_cut(BETA);
     serves_all(&site, ALPHA);
     let cut = site.power_cut(ALPHA);
@@ -147,7 +137,7 @@ fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside
 
 #[test]
 fn without_a_witness_the_death_of_the_writer_waits_for_a_person() {
-    let Some(mut site) = site(&Systole::Unwitnessed) else { return };
+    let mut site = Site::new(&Systole::Unwitnessed);
     let cut = site.power_cut(ALPHA);
     site.wait("beta to say what a person can do", || {
         site.at(BETA).sees("alpha") == "dead" && site.at(BETA).systole(&["status"]).out.contains("takeover")

@@ -37,7 +37,7 @@ fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
     let (mut pair, stranger) = sealed(pair("off", HARESOURCES), "");
     let from = Instant::now();
     steady(&pair, &stranger, 3);
-    assert!(pair.beta.link_up("alpha", "eth0") && pair.beta.link_up("alpha", "/dev/ttyS0"), "{}", pair.logs());
+    pair.wait("both links", |pair| Ok(["eth0", "/dev/ttyS0"].iter().all(|link| pair.beta.link_up("alpha", link))));
     let status = pair.beta.systole(&["status"]);
     assert!(status.out.contains("frames are sealed with key 1"), "{status:?}");
     for words in ["diff", "standby"] {

@@ -3,8 +3,38 @@
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use systole_lab::Turn;
 
 const NONE: [u32; 0] = [];
+
+/// The main process of Apache. It need not have the lowest process id, because ids wrap around.
+pub fn apache_main(member: &Member) -> u32 {
+    let all = member.apache();
+    let is_main = |pid: &&u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+        status.is_ok_and(|status| !all.iter().any(|parent| status.contains(&format!("\nPPid:\t{parent}\n"))))
+    };
+    *all.iter().find(is_main).expect("Apache runs")
+}
+
+/// Counts the health checks that Apache has answered with that status.
+fn health_checks(member: &Member, status: u16) -> usize {
+    let log = std::fs::read_to_string(member.node.disk("/var/log/apache2/access.log")).unwrap_or_default();
+    log.lines().filter(|line| line.contains("\"HEAD / ") && line.contains(&format!("\" {status} "))).count()
+}
+
+/// Waits until the daemon has read a good answer of Apache: before that, silence is no failure. Of three checks, at least one
+/// was sent after another one had ended.
+pub fn wait_until_monitored(pair: &Pair, member: &Member) {
+    pair.wait("three good health checks", |_| Ok(health_checks(member, 200) >= 3));
+}
+
+/// Waits until either node serves steadily and alone, and returns its name. Holding the address is not enough: a start may yet fail.
+fn active_node(pair: &Pair) -> &'static str {
+    let from = Instant::now();
+    let serves = |who: &&str| pair.serves(who, from) && pair.holders.now().unwrap() == [*who];
+    pair.until("steady pages of one node", |_| Ok(["alpha", "beta"].into_iter().find(serves))).unwrap()
+}
 
 fn said(member: &Member, what: &str) -> usize {
     member.said().matches(what).count()
@@ -43,7 +73,7 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     assert_eq!(said(&pair.alpha, "failed here; what failed is started again"), 1, "{}", pair.logs());
 
     // The main process alone: its children would serve on, and hold the port.
-    let (from, main) = (Instant::now(), after[0]);
+    let (from, main) = (Instant::now(), apache_main(&pair.alpha));
     signal(&[main], Signal::KILL);
     pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
     pair.settled("alpha");
@@ -53,23 +83,24 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
 
 #[test]
 fn an_apache_that_hangs_is_restarted() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: monitor=200ms timeout=2s\n"));
     pair.up();
-    let before = pair.alpha.apache();
     let from = Instant::now();
-    // A page has to be answered once before its silence counts.
-    std::thread::sleep(Duration::from_secs(3));
-    signal(&before, Signal::STOP);
+    wait_until_monitored(&pair, &pair.alpha);
+    // The main process first, so that it starts no worker that would go on answering.
+    assert!(signal(&[apache_main(&pair.alpha)], Signal::STOP));
+    let before = pair.alpha.apache();
+    assert!(signal(&before, Signal::STOP));
     let stopped = Instant::now();
     pair.wait("a new Apache", |pair| Ok(pair.alpha.apache().iter().all(|pid| !before.contains(pid))));
     pair.page("alpha", stopped);
     pair.settled("alpha");
     println!("hung Apache, page back after {:?}", stopped.elapsed());
     pair.undisturbed("alpha", from);
+    let why = pair.alpha.why();
     assert!(
-        pair.alpha.why().contains("no answer from http://192.168.1.236:80/ within 10 s, and nothing of it has run"),
-        "{}",
-        pair.alpha.why()
+        why.contains("no answer from http://192.168.1.236:80/ within ") && why.contains("nothing of it has run"),
+        "{why}"
     );
 }
 
@@ -135,9 +166,7 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
     for member in [&pair.alpha, &pair.beta] {
         member.spoil(false);
     }
-    pair.wait("a holder", |pair| Ok(pair.holders.now()?.len() == 1));
-    let who = pair.holders.now().unwrap().remove(0);
-    pair.settled(&who);
+    active_node(&pair);
     pair.never_two(from);
 }
 
@@ -145,39 +174,51 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
 /// failed too often.
 fn kills_it_with_its_successors(member: &Member, other: &Member) {
     let given_up = || said(member, "could not be started here") + said(other, "Acquiring resource group");
-    let before = given_up();
+    let (before, begun) = (given_up(), Instant::now());
+    // No pause: a start that is missed succeeds.
     while given_up() == before {
+        assert!(begun.elapsed() < Duration::from_secs(60), "no start failed\n{}", member.said());
         signal(&member.apache(), Signal::KILL);
     }
 }
 
-#[test]
-fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_keeps_nobody_waiting() {
+/// Makes Apache fail on each node in turn, then cuts the power of the active node. Returns the outage of each step.
+fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
-    let from = Instant::now();
-    let gap = |pair: &Pair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-    // After a pause of ten seconds or more the page would be away for longer than this.
-    let long = Duration::from_secs(9);
+    let (from, mut who, mut outages) = (Instant::now(), "alpha", Vec::new());
+    let outage = |pair: &Pair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
     for _ in 0..3 {
-        let who = pair.holders.now().unwrap().remove(0);
         let killed = Instant::now();
         let (member, other) = if who == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
         kills_it_with_its_successors(member, other);
-        pair.wait("a page", |pair| Ok(pair.serves("alpha", killed) || pair.serves("beta", killed)));
-        let gap = gap(&pair, killed);
-        println!("killed with its successors on {who}: longest gap {gap:?}");
-        assert!(gap < long, "{gap:?}\n{}", pair.logs());
+        who = active_node(&pair);
+        outages.push(outage(&pair, killed));
     }
     // It has failed on both by now; the remaining node is good enough.
-    let who = pair.holders.now().unwrap().remove(0);
     let (holder, left) = if who == "alpha" { (&mut pair.alpha, "beta") } else { (&mut pair.beta, "alpha") };
     let cut = holder.power_cut();
     pair.page(left, cut);
-    let gap = gap(&pair, cut);
-    println!("then the mains plug of {who} pulled: longest gap {gap:?}");
-    assert!(gap < long, "{gap:?}\n{}", pair.logs());
+    outages.push(outage(&pair, cut));
     pair.never_two(from);
+    outages
+}
+
+/// A node on which the service failed is barred for ten minutes, longer than any wait here, unless no other node can serve.
+/// The pauses between the attempts are checked in virtual time: scenarios/service-killed-in-a-row.
+#[test]
+fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_keeps_nobody_waiting() {
+    fails_on_both_nodes_in_turn();
+}
+
+#[test]
+#[ignore = "make bench-lab"]
+fn failures_on_both_nodes_cause_no_outage_of_nine_seconds() {
+    let _quiet = Turn::quiet();
+    let outages = fails_on_both_nodes_in_turn();
+    println!("three failures and a power cut, outages: {outages:.3?}");
+    // The longest pause between two attempts is ten seconds.
+    assert!(outages.iter().all(|outage| *outage < Duration::from_secs(9)), "{outages:?}");
 }
 
 /// A script of both machines in resource.d.
@@ -194,22 +235,18 @@ fn upgrade(member: &Member) {
     let settings = member.node.disk("/etc/apache2/apache2.conf");
     let text = std::fs::read_to_string(&settings).unwrap();
     std::fs::write(&settings, format!("{text}\nRedirect 503 /\n")).unwrap();
-    signal(&member.apache()[..1], Signal::USR1);
+    assert!(signal(&[apache_main(member)], Signal::USR1));
 }
 
 #[test]
 fn a_shop_that_is_being_upgraded_is_left_to_itself() {
     let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: monitor=50ms\n"));
     pair.up();
-    let questions = |what: &str| {
-        let log = std::fs::read_to_string(pair.alpha.node.disk("/var/log/apache2/access.log")).unwrap_or_default();
-        log.lines().filter(|line| line.contains("\"HEAD / ") && line.contains(what)).count()
-    };
-    pair.wait("a good page", |_| Ok(questions(" 200 ") > 0));
-    let (from, main) = (Instant::now(), pair.alpha.apache()[0]);
+    wait_until_monitored(&pair, &pair.alpha);
+    let (from, main) = (Instant::now(), apache_main(&pair.alpha));
     upgrade(&pair.alpha);
-    pair.wait("many bad answers", |_| Ok(questions(" 503 ") > 50));
-    assert_eq!(pair.alpha.apache()[0], main, "{}", pair.logs());
+    pair.wait("many bad answers", |pair| Ok(health_checks(&pair.alpha, 503) > 50));
+    assert_eq!(apache_main(&pair.alpha), main, "{}", pair.logs());
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.logs());
     pair.undisturbed("alpha", from);
 }
@@ -252,12 +289,11 @@ fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
     assert_eq!(pair.beta.systole(&["status"]).code(), Some(2));
     assert!(pair.holders.now().unwrap().len() <= 1);
     // Mended by hand, and said so.
-    pair.alpha.node.sh("touch /var/mended; rm -f /run/stubborn").unwrap();
+    pair.alpha.sh("touch /var/mended; rm -f /run/stubborn");
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
-    pair.wait("a holder", |pair| Ok(pair.holders.now()?.len() == 1 && state(&pair.alpha) != "blocked"));
-    let who = pair.holders.now().unwrap().remove(0);
-    pair.settled(&who);
+    pair.wait("alpha to be unblocked", |pair| Ok(state(&pair.alpha) != "blocked"));
+    active_node(&pair);
 }
 
 #[test]
@@ -273,7 +309,7 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     );
     pair.write("is-well", "#!/bin/sh\n[ -e /run/liar ] || { echo it is gone; exit 1; }\n", 0o755);
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
+    let (from, apache) = (Instant::now(), apache_main(&pair.alpha));
     assert_eq!(lines(&pair.alpha, "/var/liar"), 1);
     // It is dead, and its script goes on to say that it runs.
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();
@@ -281,7 +317,7 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     pair.wait("its reason", |pair| Ok(pair.alpha.why().contains("it is gone")));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "what it stands on was not touched\n{}", pair.logs());
+    assert_eq!(apache_main(&pair.alpha), apache, "what it stands on was not touched\n{}", pair.logs());
 }
 
 #[test]

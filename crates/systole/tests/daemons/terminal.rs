@@ -1,21 +1,23 @@
 //! What a person reads in a terminal at night, from real daemons: names, since when, what is waited for, the history.
 //! Not here: notices (night), the page (web).
-use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair, signal};
+use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
+use crate::services::{apache_main, wait_until_monitored};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// When the present period of the first group began, if that node knows it exactly: between these two moments.
 fn began(member: &Member) -> Option<(Instant, Instant)> {
     let asked = Instant::now();
-    let period = &member.shown()["groups"][0]["period"];
+    let period = &crate::asked::status(&member.node)["groups"][0]["period"];
     let age = Duration::from_millis(period["for_ms"].as_u64().filter(|_| period["exact"] == true)?);
     Some((asked - age, Instant::now() - age))
 }
 
-fn knows(pair: &Pair, member: &Member, (from, to): (Instant, Instant)) {
-    let slack = Duration::from_millis(500);
+/// Waits until that node dates the present period no earlier than `earliest`, and before the later event `before`.
+fn knows(pair: &Pair, member: &Member, earliest: Instant, before: Instant) {
+    let rounding = Duration::from_millis(500);
     pair.wait("the true beginning", |_| {
-        Ok(began(member).is_some_and(|told| told.0 < to + slack && from < told.1 + slack))
+        Ok(began(member).is_some_and(|(_, latest)| earliest < latest + rounding && latest < before))
     });
 }
 
@@ -24,24 +26,27 @@ fn since_when_outlives_the_daemon_and_reaches_a_node_that_comes_later() {
     let mut pair = pair("off", &format!("{HARESOURCES}#@ name=Büro Süd\n"));
     pair.alpha.start();
     pair.settled("alpha");
-    let start = began(&pair.alpha).unwrap();
+    let (start, _) = began(&pair.alpha).unwrap();
     pair.settled("alpha");
+    let restarted = Instant::now();
     assert_eq!(pair.alpha.systole(&["restart"]).code(), Some(0));
-    pair.alpha.daemon().wait(DEADTIME).unwrap();
+    pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap().expect("the old daemon ends");
     pair.alpha.start();
-    knows(&pair, &pair.alpha, start);
+    knows(&pair, &pair.alpha, start, restarted);
+    let joined = Instant::now();
     pair.beta.start();
-    knows(&pair, &pair.beta, start);
+    knows(&pair, &pair.beta, start, joined);
+    pair.both_active();
     let shown = pair.beta.shown();
     assert_eq!(shown["groups"][0]["name"], "Büro Süd");
-    assert_eq!(shown["nodes"][0]["version"], shown["version"]);
+    assert_eq!(shown["nodes"][0]["version"].as_str().unwrap(), shown["version"]);
     assert_eq!(pair.beta.systole(&["move", "BÜRO SÜD", "beta"]).out, "Büro Süd runs on beta\n");
     let page = says(&pair, &pair.beta, "  Büro Süd  on beta  home alpha  since ");
     assert!(!page.contains("IPaddr2"), "{page}");
 }
 
 /// Waits until `status` has these words, and gives the page.
-fn says(pair: &Pair, member: &Member, words: &str) -> String {
+pub fn says(pair: &Pair, member: &Member, words: &str) -> String {
     let mut page = String::new();
     pair.wait(words, |_| {
         page = member.systole(&["status"]).out;
@@ -75,10 +80,10 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     pair.undisturbed("beta", from);
 }
 
-/// Each start succeeds, and the second check after it fails.
-const FLAKY: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/flaky ;;\nstop) rm -f /run/flaky ;;\n\
-                     status) [ -e /run/broken ] && find /run -name flaky ! -newermt '-1.9 seconds' -delete\n\
-                     [ -e /run/flaky ] && echo running || echo stopped ;;\nesac\n";
+/// Each start succeeds. While /run/broken exists, the third check after a start fails.
+const FLAKY: &str = "#!/bin/sh\ncase $1 in\nstart) : >/run/flaky ;;\nstop) rm -f /run/flaky ;;\n\
+                     status) [ -e /run/broken ] && [ -s /run/flaky ] && [ $(wc -l </run/flaky) -ge 2 ] && rm /run/flaky\n\
+                     [ -e /run/flaky ] && echo >>/run/flaky && echo running || echo stopped ;;\nesac\n";
 
 #[test]
 fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
@@ -89,13 +94,14 @@ fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
     pair.alpha.sh("touch /run/broken");
     let runs = || pair.alpha.said().matches("acquisition completed. (192").count();
     pair.wait("a loop", |_| Ok(runs() >= 4));
-    let down = began(&pair.alpha).unwrap();
+    let (down, _) = began(&pair.alpha).unwrap();
+    let looping = Instant::now();
     pair.wait("two more rounds", |pair| {
         let status = pair.alpha.systole(&["status"]);
         assert!(status.code() == Some(2) && status.out.contains("down for"), "{status:?}");
         Ok(runs() >= 6)
     });
-    knows(&pair, &pair.alpha, down);
+    knows(&pair, &pair.alpha, down, looping);
     assert!(says(&pair, &pair.alpha, "this node tries again at ").contains("systole cleanup 'web shop'"));
     pair.alpha.sh("rm /run/broken; systole cleanup 'web shop'");
     says(&pair, &pair.alpha, "web shop  on alpha");
@@ -106,6 +112,7 @@ fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
 
 #[test]
 fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
+    systole_lab::require_program("script");
     let lines: String = (110..160).map(|n| format!("alpha 192.168.1.{n}/24/eth0\n#@ name=site{n}\n")).collect();
     let mut pair = pair("off", &lines);
     pair.edit(|ha_cf| ha_cf.replace("serial /dev/ttyS0\n", ""));
@@ -137,15 +144,19 @@ fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
 
 #[test]
 fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair("off", &format!("{HARESOURCES}#@ apache2: monitor=200ms timeout=3s\n"));
+    // Longer than two timeouts, after which a server that has not run at all is restarted.
+    pair.set_timer("web-server-slow", Duration::from_secs(7));
     pair.up();
-    pair.browse(Duration::from_secs(5)).unwrap();
+    wait_until_monitored(&pair, &pair.alpha);
+    pair.prober = systole_lab::Prober::default();
     // Its main process goes on, so it does not stand still.
-    let apache = pair.alpha.apache();
-    signal(&apache[1..], Signal::STOP);
+    let main = apache_main(&pair.alpha);
+    let workers: Vec<u32> = pair.alpha.apache().into_iter().filter(|pid| *pid != main).collect();
+    assert!(signal(&workers, Signal::STOP));
     let page = says(&pair, &pair.alpha, "apache2 runs, but not as it should: no answer from ");
     assert!(page.contains("alpha: degraded"));
-    signal(&apache[1..], Signal::CONT);
+    assert!(signal(&workers, Signal::CONT));
     says(&pair, &pair.alpha, "everything is fine");
-    assert!(pair.alpha.apache().contains(&apache[0]), "{}", pair.logs());
+    assert_eq!(apache_main(&pair.alpha), main, "{}", pair.logs());
 }

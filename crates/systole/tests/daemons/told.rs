@@ -1,15 +1,38 @@
 //! What somebody is told who is woken at night: by how it stands, once, and by one of the two machines.
 //! Not here: the history and the drill (night.rs), ways that do not take a notice (hands/notices/tests.rs).
 use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair_over, signal};
+use crate::terminal::says;
 use rustix::process::Signal;
 use std::time::Duration;
+use systole_lab::Status;
 
 /// Each notice ends with a line that no notice has.
 const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
 
+/// How long a node waits for its peer to send a notification that both could send.
+const HEAD_START: Duration = Duration::from_secs(4);
+
+/// Installs the script that collects notifications, and shortens their delays. hands/notices/tests.rs has the real ones in virtual time.
+pub fn collect_notices(pair: &mut Pair) {
+    pair.write("rc.d/notice", SCRIPT, 0o755);
+    pair.set_timer("notification-head-start", HEAD_START);
+    pair.set_timer("notification-after-start", Duration::ZERO);
+    pair.set_timer("notification-after-failure", Duration::from_secs(3));
+    pair.set_timer("notification-outage-poll", Duration::from_millis(200));
+    pair.set_timer("notification-recovered", Duration::from_secs(1));
+}
+
 pub fn notices(member: &Member) -> Vec<String> {
     let text = std::fs::read_to_string(member.node.disk("/var").join("notices")).unwrap_or_default();
     text.split("===\n").filter(|notice| !notice.is_empty()).map(str::to_owned).collect()
+}
+
+/// Waits until both nodes have inspected the group and nothing moves: before that, maintenance is refused.
+pub fn wait_until_at_rest(pair: &Pair) {
+    pair.wait("both nodes at rest", |pair| {
+        let at_rest = |status: Status| status.hands && status.is_settled() && status.group().fitness == "fit";
+        Ok(pair.both().map(Member::status).into_iter().all(at_rest))
+    });
 }
 
 /// The first lines of all notices, those of alpha first.
@@ -18,11 +41,21 @@ fn titles(pair: &Pair) -> Vec<String> {
     all.iter().map(|notice| notice.lines().next().unwrap().to_owned()).collect()
 }
 
-/// A pair that runs, with one group that people call shop; nothing was told yet.
+/// A pair that runs, with one group that people call shop. The notification of its start is sent and forgotten.
 fn shop(media: &str, failback: &str) -> Pair {
+    // A preflight check would report a broken Apache in the middle of another story.
+    shop_with_preflight(media, failback, Duration::from_secs(3600))
+}
+
+fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> Pair {
     let mut pair = pair_over(media, failback, &format!("{HARESOURCES}#@ name=shop\n"));
+    collect_notices(&mut pair);
+    for timer in ["preflight-first", "preflight-period", "preflight-retry"] {
+        pair.set_timer(timer, interval);
+    }
     pair.up();
-    pair.write("rc.d/notice", SCRIPT, 0o755);
+    pair.wait("the notification of the start", |pair| Ok(!notices(&pair.alpha).is_empty()));
+    std::fs::remove_file(pair.alpha.node.disk("/var/notices")).unwrap();
     pair
 }
 
@@ -59,8 +92,8 @@ fn who_is_woken_reads_first_that_the_shop_is_down() {
 
 #[test]
 fn a_standby_that_could_not_start_the_shop_is_found_by_day() {
-    let pair = shop(MEDIA, "off");
-    assert_eq!(pair.beta.systole(&["status"]).code(), Some(0));
+    let pair = shop_with_preflight(MEDIA, "off", Duration::from_secs(1));
+    says(&pair, &pair.beta, "everything is fine");
     spoil(&pair.beta);
     let notice = told(&pair, "beta: apache2 of shop could not be started here, should this node have to take over: ");
     assert!(notice.contains("Invalid command 'NoSuchWord'"), "{notice}");
@@ -78,7 +111,7 @@ fn a_death_during_maintenance_and_a_killed_daemon_are_told_as_what_they_are() {
     told(&pair, "shop: taken over by beta, as the daemon of alpha died");
     pair.settled("beta");
     pair.alpha.start();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    wait_until_at_rest(&pair);
     assert_eq!(pair.alpha.systole(&["maintenance", "on", "--why", "a cable"]).code(), Some(0));
     pair.beta.power_cut();
     told(&pair, "shop is down: beta is dead, and nothing is started during maintenance");
@@ -90,8 +123,8 @@ fn a_shop_that_fails_everywhere_is_one_message_and_another_one_when_it_is_back()
     [&pair.alpha, &pair.beta].into_iter().for_each(spoil);
     signal(&pair.alpha.apache(), Signal::KILL);
     told(&pair, "shop is down: ");
-    // Time for three more tries on either machine, and for a node that leaves it to the other one.
-    std::thread::sleep(Duration::from_secs(35));
+    // Both nodes try again meanwhile, and the one that left the notification to its peer decides whether to send it too.
+    pair.idle(2 * HEAD_START).unwrap();
     assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
     [&pair.alpha, &pair.beta].into_iter().for_each(mend);
     told(&pair, "shop runs again on ");
@@ -104,9 +137,8 @@ fn after_a_split_people_are_told_how_long_both_had_it() {
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
-    std::thread::sleep(Duration::from_secs(5));
-    let status = pair.beta.systole(&["status"]).out;
-    assert!(status.contains("node alpha is dead, or out of reach"), "{status}");
+    told(&pair, "shop: taken over by beta");
+    says(&pair, &pair.beta, "node alpha is dead, or out of reach");
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
     let notice = told(&pair, "shop ran on both machines for ");

@@ -140,9 +140,7 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     good(&systemd, "chmod 600 /etc/ha.d/authkeys");
     good(&systemd, "systemctl start systoled");
     // Alone it begins after initdead.
-    let started = throwaway::soon(|| property(&systemd, "haproxy", "ActiveState") == "active")
-        || throwaway::soon(|| property(&systemd, "haproxy", "ActiveState") == "active");
-    assert!(started, "{}", said(&systemd));
+    becomes(&systemd, "haproxy", "ActiveState", "active");
 
     let first = property(&systemd, "haproxy", "InvocationID");
     // The first two wait until it is there again; systemd, which does that itself, cannot.
@@ -218,13 +216,18 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
     let systemd = boot_beside(HA_CF, haresources, &files);
     good(&systemd, "chmod 600 /etc/ha.d/authkeys");
     good(&systemd, "systemctl start systemd-logind other");
-    good(&systemd, &format!("ip link set eth1 netns {} name eth0", property(&systemd, "other", "MainPID")));
+    let other = property(&systemd, "other", "MainPID");
+    let network = |pid: &str| run(&systemd, &format!("readlink /proc/{pid}/ns/net")).stdout;
+    assert!(throwaway::soon(|| network(&other) != network("1")), "the other node has no network of its own");
+    good(&systemd, &format!("ip link set eth1 netns {other} name eth0"));
     good(&systemd, "systemctl start systoled");
     let has = |node: &str, text: &str| std::fs::read_to_string(systemd.path(node)).unwrap_or_default().contains(text);
     let log = "/var/log/ha-log";
     let both =
         || format!("{}\n--- other\n{}", said(&systemd), std::fs::read_to_string(systemd.path("/run/other")).unwrap());
     assert!(throwaway::soon(|| has(log, "Local Resource acquisition completed")), "{}", both());
+    let is_active = |log: &str, node: &str| has(log, &format!("Status update for node {node}: status active"));
+    assert!(throwaway::soon(|| is_active(log, "other") && is_active("/run/other", "throwaway")), "{}", both());
     let inhibits = || {
         let list = run(&systemd, "systemd-inhibit --list --no-legend");
         String::from_utf8_lossy(&list.stdout).contains("Systole")
@@ -237,7 +240,8 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
     let at = |words: &str| text.find(words).unwrap_or_else(|| panic!("never said: {words}\n{}", both()));
     assert!(at("Asked by logind") < at("Nothing of resource group"), "{text}");
     assert!(at("Nothing of resource group") < at("Heartbeat shutdown in progress"), "{text}");
-    assert!(!text.contains("(this node is shutting down)"), "{text}");
+    assert!(!text.contains("(this node is shutting down"), "{text}");
+    assert!(throwaway::soon(|| has("/run/other", "Acquiring resource group")), "{}", both());
 }
 
 /// A named pipe in the place of the device, and somebody who keeps it open and writes down what it gets.
@@ -269,23 +273,26 @@ fn the_watchdog_is_fed_while_heart_lives_and_closed_when_it_ends_well() {
 
 #[test]
 fn the_page_is_served_where_ha_cf_says_and_by_nobody_with_rights() {
+    systole_lab::require_program("curl");
     let files = [
         ("/etc/systemd/system/systole-web.service", include_str!("../../../../packaging/systole-web.service")),
         ("/etc/systemd/system/systole-web.service.d/test.conf", "[Unit]\nDefaultDependencies=no\n"),
     ];
     let word = "0123456789abcdef";
-    let systemd = boot_beside(&format!("{HA_CF}#@ web 6941\n"), "throwaway systemd:haproxy.service\n", &files);
+    // The group must not start: a node that runs a group without an address refuses to reload.
+    let ha_cf = HA_CF.replace("initdead 4", "initdead 600");
+    let systemd = boot_beside(&format!("{ha_cf}#@ web 6941\n"), "throwaway systemd:haproxy.service\n", &files);
     let page = |port: &str, more: &str| {
         let line = format!("curl -sS -m 5 -o /dev/null -w %{{http_code}} {more} http://192.168.1.1:{port}/status.json");
         String::from_utf8(run(&systemd, &line.replace("192.168.1.1:6941", "127.0.0.1:6941")).stdout).unwrap()
     };
-    let write = |text: &str| std::fs::write(systemd.path("/etc/ha.d/ha.cf"), format!("{HA_CF}{text}")).unwrap();
+    let write = |text: &str| std::fs::write(systemd.path("/etc/ha.d/ha.cf"), format!("{ha_cf}{text}")).unwrap();
     good(&systemd, "groupadd --system --force haclient");
     good(&systemd, "chmod 600 /etc/ha.d/authkeys");
     good(&systemd, "systemctl start systoled");
     assert!(throwaway::soon(|| page("6941", "") == "200"), "{}", said(&systemd));
     let user = run(&systemd, &format!("stat -c %u /proc/{}", property(&systemd, "systole-web", "MainPID"))).stdout;
-    assert_ne!(String::from_utf8(user).unwrap().trim(), "0");
+    assert_ne!(String::from_utf8(user).unwrap().trim().parse::<u32>().unwrap(), 0);
 
     // Both nodes have the same file, so one of the two addresses is never here.
     write("#@ web 192.168.1.1:6942 192.168.1.2:6942\n");

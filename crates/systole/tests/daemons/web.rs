@@ -5,6 +5,7 @@ use crate::browser::{Browser, WORD, serve};
 use crate::pair::{HARESOURCES, Pair, pair, pair_over, write};
 use serde_json::Value;
 use std::path::Path;
+use systole_lab::require_program;
 
 #[test]
 fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_answer() {
@@ -23,8 +24,8 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
     // The clock goes on, and a screen reader has nothing to say about it.
     let watch = "window.spoken = 0; new MutationObserver(() => spoken++)\
                  .observe(document.querySelector('[role=status]'), { subtree: true, childList: true, characterData: true })";
-    let before = browser.run(&format!("{watch}; return last.time"));
-    pair.wait("a later view", |_| Ok(browser.run("return last.time") != before));
+    assert_eq!(browser.run(&format!("{watch}; window.before = last.time; return before !== undefined")), true);
+    pair.wait("a later view", |_| Ok(browser.run("return last.time !== before") == true));
     assert_eq!(browser.run("return spoken"), 0);
 
     pair.alpha.power_cut();
@@ -38,6 +39,7 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
 
 #[test]
 fn view_and_events_pass_each_proxy_with_the_lines_of_the_manual() {
+    ["nginx", "caddy", "haproxy", "curl"].into_iter().for_each(require_program);
     let lines = |proxy: &str| {
         let blocks = include_str!("../../../../docs/monitoring.md").split("```").flat_map(|block| block.split("\n\n"));
         let mut mine = blocks.filter(|block| block.contains("127.0.0.1:6940") && block.contains(&format!("# {proxy}")));
@@ -88,6 +90,7 @@ fn prometheus_reads_both_nodes_and_calls_when_nobody_serves() {
 /// What a real HAProxy on the client's side makes of both, by the word in the address and by the header that others want.
 #[test]
 fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
+    require_program("haproxy");
     let mut pair = pair("off", HARESOURCES);
     pair.up();
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
@@ -121,12 +124,14 @@ fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
 
 #[test]
 fn prometheus_calls_when_two_serve() {
+    require_program("nft");
     let pair = pair_over("#@ probe off\nbcast eth0\nserial /dev/ttyS0\n", "off", HARESOURCES);
     calls(pair, "SystoleTwoServe", crate::wire::filter);
 }
 
 /// A real Prometheus with the rules of the package sees that harm.
 fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
+    ["prometheus", "promtool"].into_iter().for_each(require_program);
     pair.up();
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/monitoring/systole.rules.yml");
@@ -174,7 +179,7 @@ fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
         || asked("query?query=sum(systole_group_held)")["data"]["result"][0]["value"][1].as_str().map(str::to_owned);
     pair.wait("one owner in the figures", |_| Ok(held().as_deref() == Some("1")));
     let firing = |name: &str| {
-        let alerts = asked("alerts")["data"]["alerts"].as_array().cloned().unwrap_or_default();
+        let alerts = asked("alerts")["data"]["alerts"].as_array().cloned().expect("Prometheus lists its alerts");
         alerts.iter().any(|alert| alert["labels"]["alertname"] == name && alert["state"] == "firing")
     };
     assert!(!firing("SystoleNobodyServes") && !firing("SystoleTwoServe"));

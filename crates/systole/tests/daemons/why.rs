@@ -1,8 +1,8 @@
 //! `systole why` after a power cut, a planned move and the death of hands, on two machines of the lab with real Apache.
 //! Not here: its words (ctl/why), how long anything may take (benches).
-use crate::pair::{HARESOURCES, Member, kill, pair};
+use crate::pair::{HARESOURCES, Member, Pair, kill, pair};
 use serde_json::Value;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 
@@ -30,29 +30,43 @@ fn answered(member: &Member, key: &str) -> bool {
     names(&decision(member, key, "taken")).iter().any(|name| name == "answered")
 }
 
+/// The age of the last heartbeat of alpha on beta, while alpha counts as alive.
+fn silence(pair: &Pair) -> Option<Duration> {
+    let alpha = pair.beta.status().node("alpha");
+    alpha.last_beat_ms.filter(|_| alpha.state == "active").map(Duration::from_millis)
+}
+
 #[test]
 fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let mut pair = pair("off", HARESOURCES);
     // Without the cable that would tell of it.
     pair.cable.cut();
     pair.up();
+    let earliest_beat = Instant::now() - silence(&pair).unwrap();
     let cut = pair.alpha.power_cut();
+    let mut survived = Duration::ZERO;
+    pair.wait("the verdict", |pair| Ok(silence(pair).map(|silence| survived = silence).is_none()));
+    let latest_verdict = earliest_beat.elapsed();
     pair.page("beta", cut);
-    pair.settled("beta");
     pair.wait("the first good answer", |pair| Ok(answered(&pair.beta, KEY)));
+    let latest_answer = earliest_beat.elapsed();
     let taken = decision(&pair.beta, KEY, "taken");
     let way = ["last_beat", "questioned", "wire_asked", "wire_answered", "verdict", "decided"];
     let work = ["address_up", "announced", "started", "answered"];
     assert_eq!(names(&taken), [&way[..], &work[..]].concat(), "{taken:#}");
     assert_eq!((&taken["from"], &taken["outcome"]), (&"alpha".into(), &"done".into()), "{taken:#}");
 
-    // The sum of it is what a browser saw, except for the beat that was not due yet and the rhythm of the browser.
     assert!(at(&taken, "verdict") >= 400.0, "no sooner than a pulse allows: {taken:#}");
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
-    let page = pair.prober.look(|seen| seen.first(cut, "beta")).unwrap() - cut;
-    let told = Duration::from_secs_f64(at(&taken, "answered") / 1000.0);
-    assert!(page.abs_diff(told) < Duration::from_secs(1), "page after {page:?}\n{taken:#}");
+    // The times count from the last heartbeat, and lie between the moments at which the test saw the states before and after.
+    let (told, rounding) = (|stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0), Duration::from_millis(2));
+    assert!(survived <= told("verdict") + rounding, "alive after {survived:?}\n{taken:#}");
+    assert!(told("verdict") <= latest_verdict + rounding, "dead after {latest_verdict:?}\n{taken:#}");
+    assert!(
+        told("verdict") < told("answered") && told("answered") <= latest_answer + rounding,
+        "{latest_answer:?}\n{taken:#}"
+    );
 
     let text = pair.beta.systole(&["why"]);
     println!("{}", text.out);
@@ -63,7 +77,10 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let unknown = pair.beta.systole(&["why", "web"]);
     assert!(unknown.code() == Some(1) && unknown.err.contains("the groups are 192.168.1.236"), "{}", unknown.err);
 
-    // Hands may die; the story stays.
+    // Hands may die; the story stays once it is written, which is delayed to batch the writes.
+    pair.wait("the decision on disk", |pair| {
+        Ok(pair.beta.node.sh("grep -q answered /run/systole/decisions")?.code() == Some(0))
+    });
     let hands = pair.beta.hands();
     kill(hands[0]);
     pair.wait("new hands", |pair| Ok(pair.beta.hands().first().is_some_and(|new| *new != hands[0])));
@@ -115,6 +132,7 @@ fn groups_are_taken_side_by_side_and_their_addresses_in_one_write() {
 
 #[test]
 fn a_group_is_called_by_its_name_its_address_or_its_service_and_top_draws_it() {
+    systole_lab::require_program("script");
     let mut pair = pair("off", &format!("{HARESOURCES}#@ name=Shop\n"));
     pair.up();
     for (word, node) in [("shop", "beta"), ("192.168.1.236", "alpha"), ("apache2", "beta")] {

@@ -82,17 +82,33 @@ fn no_split_makes_two_owners(pair: &Pair) {
 
 #[track_caller]
 fn says(member: &Member, words: &[&str], code: i32, text: &str) {
+    let (got, said) = output(member, words);
+    assert!(got == Some(code) && said.contains(text), "{words:?}: {got:?}: {said}");
+}
+
+/// Waits until `systole status` has this exit status and text. What it shows of other nodes comes with their next heartbeats.
+#[track_caller]
+fn shows(pair: &Pair, member: &Member, code: i32, text: &str) {
+    let mut last = (None, String::new());
+    let shown = pair.until(text, |_| {
+        last = output(member, &["status"]);
+        Ok((last.0 == Some(code) && last.1.contains(text)).then_some(()))
+    });
+    assert!(shown.is_ok(), "{last:?}\n{shown:?}");
+}
+
+/// The exit status of a command, and its output in one line.
+fn output(member: &Member, words: &[&str]) -> (Option<i32>, String) {
     let done = member.systole(words);
-    let said = format!("{}{}", done.out, done.err).split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(done.code() == Some(code) && said.contains(text), "{words:?}: {:?}: {said}", done.code());
+    (done.code(), format!("{}{}", done.out, done.err).split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 #[test]
 fn with_a_machine_no_split_makes_two_owners() {
     let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
-    says(&pair.alpha, &["status"], 0, "Voices: two of three decide beta node counts nobody out");
+    shows(&pair, &pair.alpha, 0, "Voices: two of three decide beta node counts nobody out");
     says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no split makes two owners");
-    says(&pi, &["status"], 0, "This machine is a witness: it hears every node");
+    shows(&pair, &pi, 0, "This machine is a witness: it hears every node");
     says(&pi, &["standby"], 1, "this machine is a witness, and no node");
     no_split_makes_two_owners(&pair);
     assert!(pi.said().contains("alpha is counted out, as beta asks"), "{}", pi.said());
@@ -107,7 +123,7 @@ fn a_witness_is_found_by_its_name_alone_and_a_wrong_key_is_told_on_both_sides() 
     pi.start();
     pair.up();
     follow(&pair, "pair");
-    says(&pair.alpha, &["status"], 1, "the witness pi does not count: it does not answer");
+    shows(&pair, &pair.alpha, 1, "the witness pi does not count: it does not answer");
     pair.wait("the witness to say why", |_| Ok(pi.said().contains("belong to no pair here")));
     write(&pi.node, "authkeys", KEYS, 0o600);
     follow(&pair, "majority");
@@ -140,7 +156,7 @@ fn without_both_other_voices_a_person_decides_also_after_a_restart() {
     assert_eq!(pair.holders.now().unwrap(), [""; 0]);
     says(&pair.beta, &["takeover", "--now"], 0, "");
     pair.page("beta", cut);
-    says(&pair.beta, &["status"], 1, "this node serves without another voice");
+    shows(&pair, &pair.beta, 1, "this node serves without another voice");
 }
 
 #[test]

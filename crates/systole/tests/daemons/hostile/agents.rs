@@ -68,6 +68,7 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
         let [env, fds, args] = NOTES.map(|path| std::fs::read_to_string(member.node.disk(path)).unwrap());
         assert!(!env.contains("evil"), "{env}");
         assert!(env.lines().any(|line| line == "HA_FUNCS=/etc/ha.d/shellfuncs"), "{env}");
+        assert!(fds.lines().any(|line| line.starts_with("255 ")), "no descriptor was listed: {fds}");
         // Standard input, output and error; 255 is the script itself, which bash reads. Every program here
         // inherits what the test's parent left open, so a plain one shows those descriptors.
         let plain = member.node.sh("find /proc/$$/fd -type l -printf '%f %l\\n'").unwrap().out;

@@ -6,9 +6,8 @@ use std::time::Instant;
 
 /// What a log says when a peer is judged or a group moves. A node that hears of a number which it never said steps
 /// past it with a new life; that moves nothing and is no alarm.
-const ALARMS: [&str; 9] = [
+const ALARMS: [&str; 8] = [
     "is dead",
-    "Late heartbeat",
     "returning after partition",
     "Both machines own",
     "shutdown notice",
@@ -39,6 +38,11 @@ impl Calm {
         for line in self.lines(pair) {
             assert!(!ALARMS.iter().any(|alarm| line.contains(alarm)), "{what}: {line}\n{}", pair.logs());
         }
+    }
+
+    /// No heartbeat was later than warntime. This bounds the wall clock, so it is for benchmarks on a quiet machine.
+    pub fn no_heartbeat_was_late(&self, pair: &Pair) {
+        assert!(!self.lines(pair).iter().any(|line| line.contains("Late heartbeat")), "{}", pair.logs());
     }
 
     /// What both logs have said since.

@@ -2,8 +2,9 @@
 
 use super::calm::Calm;
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
-use super::malformed::open_pair;
-use crate::pair::{HARESOURCES, Pair, pair, write};
+use super::malformed::{open_pair, open_pair_over};
+use crate::pair::{HARESOURCES, MEDIA, Pair, pair, write};
+use crate::terminal::says;
 use std::time::Instant;
 use systole_core::message::Hold;
 use systole_core::{Body, Generation, Message};
@@ -79,22 +80,36 @@ fn a_goodbye_in_the_name_of_a_node_that_goes_on_is_not_believed() {
 
 #[test]
 fn a_sender_does_not_say_how_long_it_may_be_silent() {
-    let (mut pair, stranger) = open_pair();
+    // Fast failure detection would find the power cut whatever the deadtime is.
+    let (mut pair, stranger) = open_pair_over(&format!("#@ fastdead off\n{MEDIA}"));
     let keys = crc(1);
     let calm = Calm::from_now(&pair);
-    for asked in [0, 100_000_000] {
+    let asking_for = |asked, step| {
         let genuine = beat_of(&stranger, "alpha", &keys);
         let mut body = genuine.body.clone();
         if let Body::Status { deadtime_ms, .. } = &mut body {
             *deadtime_ms = Some(asked);
         }
-        stranger.shout(&signed(&next(&genuine, 1, body), &[], &keys)).unwrap();
+        signed(&next(&genuine, step, body), &[], &keys)
+    };
+    for asked in [0, 100_000_000] {
+        stranger.shout(&asking_for(asked, 1)).unwrap();
         beaten_on(&pair, &stranger, &keys);
         calm.holds(&pair, "alpha", &format!("a deadtime of {asked} ms"));
     }
+    // Sent after the power cut, so that no genuine heartbeat replaces it.
+    let last = asking_for(100_000_000, 10);
     let cut = pair.alpha.power_cut();
+    stranger.shout(&last).unwrap();
     pair.page("beta", cut);
     pair.settled("beta");
+}
+
+/// Does the status of alpha warn that frames can be forged?
+fn is_forgeable(pair: &Pair) -> bool {
+    let shown = pair.alpha.shown();
+    assert!(shown["protection"]["signs"].is_object(), "{shown}");
+    !shown["protection"]["open"].is_null()
 }
 
 #[test]
@@ -117,7 +132,7 @@ fn a_leftover_crc_lets_nobody_in() {
     pair.wait("the reason in both logs", |pair| Ok(calm.refused(pair, "weak-key").1 >= 2));
     beaten_on(&pair, &stranger, &sha1(1));
     calm.holds(&pair, "alpha", "frames signed with the leftover");
-    assert_eq!(pair.alpha.shown()["protection"]["open"], serde_json::Value::Null);
+    assert!(!is_forgeable(&pair));
     assert!(pair.alpha.systole(&["check"]).out.contains("crc-refused"));
     std::fs::write(pair.alpha.node.disk("/var/frame"), &last).unwrap();
     let decoded = pair.alpha.systole(&["decode", "--authkeys", "/etc/ha.d/authkeys", "/var/frame"]);
@@ -148,7 +163,7 @@ fn a_node_that_lost_its_life_number_and_its_clock_comes_back() {
 #[test]
 fn the_way_from_crc_to_sha1_keeps_the_pair_together() {
     let (mut pair, _stranger) = open_pair();
-    assert!(pair.alpha.shown()["protection"]["open"].is_string());
+    assert!(is_forgeable(&pair));
     assert!(pair.alpha.systole(&["status"]).out.contains("protects nothing"));
     assert!(pair.alpha.said().contains("Frames can be forged: crc (key 1) protects nothing"));
     let steps = [
@@ -169,6 +184,6 @@ fn the_way_from_crc_to_sha1_keeps_the_pair_together() {
             pair.never_two(from);
         }
     }
-    assert_eq!(pair.alpha.shown()["protection"]["open"], serde_json::Value::Null);
-    assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.logs());
+    assert!(!is_forgeable(&pair));
+    says(&pair, &pair.alpha, "everything is fine");
 }

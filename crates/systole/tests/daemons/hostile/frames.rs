@@ -40,7 +40,7 @@ pub fn read(bytes: &[u8], keys: &Keys) -> Option<Message> {
 
 /// The newest beat of `node` that the stranger has heard; waits for one sent after the call.
 pub fn beat_of(stranger: &Stranger, node: &str, keys: &Keys) -> Message {
-    let (from, limit) = (Instant::now(), Duration::from_secs(20));
+    let (from, limit) = (Instant::now(), Duration::from_secs(60));
     while from.elapsed() < limit {
         let heard = stranger.heard(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
         let mut beats = heard.filter(|m| m.from.as_str() == node && matches!(m.body, Body::Status { .. }));

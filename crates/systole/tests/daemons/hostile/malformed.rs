@@ -2,15 +2,20 @@
 
 use super::calm::Calm;
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
-use crate::pair::{HARESOURCES, Pair, pair};
+use crate::pair::{HARESOURCES, MEDIA, Pair, pair_over};
 use std::time::{Duration, Instant};
 use systole_core::{Body, Generation, Message, NodeName, Sequence};
-use systole_lab::Stranger;
+use systole_lab::{Stranger, Turn};
 use systole_wire::encode_text;
 
 /// A pair whose frames anybody can sign, and a stranger.
 pub fn open_pair() -> (Pair, Stranger) {
-    let mut pair = pair("off", HARESOURCES);
+    open_pair_over(MEDIA)
+}
+
+/// An [`open_pair`] with these lines for its links.
+pub fn open_pair_over(media: &str) -> (Pair, Stranger) {
+    let mut pair = pair_over(media, "off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 crc\n", 0o600);
     let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
     pair.up();
@@ -22,13 +27,12 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
     let (pair, stranger) = open_pair();
     let calm = Calm::from_now(&pair);
     let all = damaged();
-    for (_, frames) in &all {
+    // One reason at a time: all of them at once may overflow the receive buffer.
+    for (reason, frames) in &all {
         for bytes in frames {
             stranger.shout(bytes).unwrap();
             stranger.say(address("beta"), bytes).unwrap();
         }
-    }
-    for (reason, _) in &all {
         pair.wait(&format!("{reason} in the log"), |pair| Ok(calm.refused(pair, reason).0 > 0));
     }
     calm.holds(&pair, "alpha", "damaged datagrams");
@@ -88,7 +92,19 @@ fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
 }
 
 #[test]
-fn a_flood_delays_no_beat_and_fills_no_log() {
+fn a_flood_kills_no_link_and_fills_no_log() {
+    flood();
+}
+
+#[test]
+#[ignore = "make bench-lab"]
+fn a_flood_delays_no_heartbeat() {
+    let _quiet = Turn::quiet();
+    let (pair, calm) = flood();
+    calm.no_heartbeat_was_late(&pair);
+}
+
+fn flood() -> (Pair, Calm) {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
     let calm = Calm::from_now(&pair);
@@ -99,7 +115,7 @@ fn a_flood_delays_no_beat_and_fills_no_log() {
     let ends = Instant::now() + Duration::from_secs(4);
     let mut sent = 0_u64;
     // Longer than deadtime: a link that was drowned would be declared dead.
-    while Instant::now() < ends {
+    while Instant::now() < ends || sent < 4000 {
         for _ in 0..25 {
             stranger.shout(&wrong).unwrap();
             stranger.shout(&long).unwrap();
@@ -110,17 +126,16 @@ fn a_flood_delays_no_beat_and_fills_no_log() {
         std::thread::sleep(Duration::from_millis(10));
     }
     calm.holds(&pair, "alpha", "a flood");
-    assert!(sent > 4000, "only {sent} datagrams were sent: no flood");
     let lines = calm.lines(&pair);
     assert!(!lines.iter().any(|line| line.contains("eth0 dead")), "{lines:?}");
+    // The log is limited per ten seconds.
+    let windows = 1 + calm.from.elapsed().as_secs() as usize / 10;
     for reason in ["bad-signature", "malformed"] {
         let (_, told) = calm.refused(&pair, reason);
-        assert!(
-            (2..=2 * (1 + calm.from.elapsed().as_secs() as usize / 10)).contains(&told),
-            "{told} lines for {reason}"
-        );
+        assert!((2..=2 * windows).contains(&told), "{told} lines for {reason}");
     }
-    assert!(lines.len() < 30, "{} lines\n{}", lines.len(), pair.logs());
+    assert!(lines.len() < 30 * windows, "{} lines\n{}", lines.len(), pair.logs());
+    (pair, calm)
 }
 
 #[test]
@@ -140,7 +155,8 @@ fn any_number_of_older_lives_is_one_line_and_no_more_beats() {
     });
     // Keepalive is 200 ms; a beat for each of these frames would be a beat each millisecond.
     let beats = beats_since(&stranger, "beta", &keys, from);
-    assert!(beats <= 100, "{beats} beats of beta in {:?}", from.elapsed());
+    let regular = from.elapsed().as_millis() as usize / 200;
+    assert!(beats <= regular + 90, "{beats} beats of beta in {:?}", from.elapsed());
     calm.holds(&pair, "alpha", "older lives");
     let told = calm.lines(&pair).iter().filter(|line| line.contains("an older life of node")).count();
     assert!(told <= 1 + calm.from.elapsed().as_secs() as usize / 10, "{told} lines\n{}", pair.logs());

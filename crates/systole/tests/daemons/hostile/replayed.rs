@@ -8,8 +8,15 @@ use std::time::{Duration, Instant};
 use systole_core::{Body, Generation};
 use systole_lab::{Datagram, Stranger};
 
-fn recorded(auto_failback: &str) -> (Pair, Stranger) {
-    let mut pair = pair(auto_failback, HARESOURCES);
+/// Cuts the power of beta and erases its record of the peer's sequence numbers.
+pub fn cut_and_forget(pair: &mut Pair) {
+    let record = pair.beta.node.disk("/var/lib/heartbeat/peers");
+    pair.wait("the record of the peer", |_| Ok(record.exists()));
+    pair.beta.power_cut();
+    std::fs::remove_file(record).unwrap();
+}
+
+fn recorded(mut pair: Pair) -> (Pair, Stranger) {
     let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
@@ -64,7 +71,7 @@ pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Durat
 #[test]
 fn a_recording_moves_no_running_node() {
     // With failback, so that a home which is only a recording would be given its group.
-    let (mut pair, stranger) = recorded("on");
+    let (mut pair, stranger) = recorded(pair("on", HARESOURCES));
     let from = Instant::now();
     for words in ["standby", "takeover"] {
         assert_eq!(pair.alpha.systole(&[words]).code(), Some(0), "{}", pair.logs());
@@ -125,7 +132,10 @@ fn never_delivered(mut pair: Pair, stranger: &Stranger) {
 
 #[test]
 fn a_recording_convinces_no_booting_node() {
-    let (mut pair, stranger) = recorded("on");
+    let pair = pair("on", HARESOURCES);
+    // The active node is unheard while the standby boots, which must take less than deadtime.
+    pair.edit(|ha_cf| ha_cf.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8"));
+    let (mut pair, stranger) = recorded(pair);
     let from = Instant::now();
     pair.wait("20 beats to record", |_| Ok(beats_since(&stranger, "alpha", &sha1(1), from) >= 20));
     pair.alpha.stop();
@@ -143,10 +153,10 @@ fn a_recording_convinces_no_booting_node() {
     // The standby boots, and before and while it hears the living owner it hears that owner's old goodbye.
     let begun = Instant::now();
     for forgets in [false, true] {
-        pair.beta.power_cut();
         if forgets {
-            let kept = pair.beta.node.disk("/var/lib/heartbeat/peers");
-            std::fs::remove_file(kept).ok();
+            cut_and_forget(&mut pair);
+        } else {
+            pair.beta.power_cut();
         }
         pair.beta.node.power_on().unwrap();
         let known = pair.beta.said().len();

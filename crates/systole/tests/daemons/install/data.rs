@@ -42,6 +42,7 @@ impl Room {
 
 #[test]
 fn postgresql_gets_its_copy_as_the_page_says() {
+    systole_lab::require_program("pg_createcluster");
     let room = Room::new();
     (0..2).for_each(|number| room.type_until(number, DEBIAN, None));
     room.follow("postgresql.md");

@@ -28,7 +28,7 @@ impl Room {
                 .find(|(words, _)| line.contains(words))
                 .map_or(0, |(_, most)| *most);
             assert!(
-                ended.status.code() <= Some(most),
+                ended.status.code().is_some_and(|code| code <= most),
                 "on {}: {line}\n{ended:?}\n{}",
                 NAMES[machine],
                 log(&self.machines)
@@ -42,7 +42,7 @@ impl Room {
 }
 
 #[test]
-#[ignore = "minutes; after a change of that page"]
+#[ignore = "make test-manual"]
 fn the_french_tutorial() {
     let room = Room::new();
     for block in page("tutoriel.fr.md").iter().filter(|(_, text)| !text.starts_with("stty")) {
@@ -53,9 +53,11 @@ fn the_french_tutorial() {
     room.serves("beta");
 }
 
+/// Downloads the package of Heartbeat from the mirror of this host.
 #[test]
-#[ignore = "minutes, and a download of Heartbeat's package; after a change of that page"]
+#[ignore = "make test-manual"]
 fn from_heartbeat_and_back() {
+    systole_lab::Original::require();
     let (room, page) = (Room::new(), page("migrating.md"));
     let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
         panic!("{page:?}")

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::time::Instant;
+use systole_lab::{require_program, skip};
 
 /// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
 const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
@@ -27,8 +28,12 @@ fn run(command: &mut Command) -> String {
 }
 
 impl Disk {
-    pub fn can_be_made() -> bool {
-        File::open("/dev/loop-control").is_ok()
+    /// Skips the calling test where no disk can be made.
+    pub fn require() {
+        ["mkfs.ext4", "losetup", "perl"].into_iter().for_each(require_program);
+        if let Err(error) = File::open("/dev/loop-control") {
+            skip(format_args!("no loop devices: /dev/loop-control: {error}"));
+        }
     }
 
     /// An empty one, which machines will mount at `place`.

@@ -10,7 +10,7 @@ use crate::stalls::{Dice, number};
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::{Turn, require_program};
 
 /// A misfortune lasts until rows are confirmed again, at most so long, and then up to four seconds more.
 const LONGEST: Duration = Duration::from_secs(35);
@@ -171,8 +171,9 @@ fn report(columns: &[Column; 2]) {
 }
 
 #[test]
-#[ignore = "minutes; make chaos-data"]
+#[ignore = "make chaos-data"]
 fn the_same_misfortunes_for_patroni_and_systole() {
+    ["patroni", "etcd", "sshd"].into_iter().for_each(require_program);
     let _alone = Turn::alone();
     let (seed, minutes) = (number("CHAOS_SEED", std::process::id().into()), number("CHAOS_MINUTES", 7));
     println!(

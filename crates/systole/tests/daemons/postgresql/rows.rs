@@ -101,7 +101,10 @@ impl Rows {
     /// How many of the rows confirmed so far the server at that address lacks.
     pub fn missing(&self, address: Ipv4Addr) -> Result<usize> {
         let confirmed: Vec<String> = self.confirmed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
-        let ask = move || Session::open(address, "")?.ask("select n || ' ' || tag from orders", 30 * PATIENCE);
+        let timeout = 30 * PATIENCE;
+        let ask = move || {
+            Session::open_within(address, "", timeout, timeout)?.ask("select n || ' ' || tag from orders", timeout)
+        };
         let there: BTreeSet<String> = in_network(&self.network, ask).join().unwrap()?.into_iter().collect();
         Ok(confirmed.iter().filter(|row| !there.contains(*row)).count())
     }

@@ -27,11 +27,16 @@ fn framed(kind: &[u8], body: &[u8]) -> Vec<u8> {
 impl Session {
     /// `settings` are names and values, each ended by a zero.
     pub fn open(address: Ipv4Addr, settings: &str) -> Result<Session> {
-        let mut stream = TcpStream::connect_timeout(&(address, 5432).into(), CONNECT)?;
+        Session::open_within(address, settings, CONNECT, GREETING)
+    }
+
+    /// Opens a session with timeouts of its own for the connection and for the greeting of the server.
+    pub fn open_within(address: Ipv4Addr, settings: &str, connect: Duration, greeting: Duration) -> Result<Session> {
+        let mut stream = TcpStream::connect_timeout(&(address, 5432).into(), connect)?;
         stream.set_nodelay(true)?;
         stream.write_all(&framed(b"", format!("\0\x03\0\0user\0postgres\0{settings}\0").as_bytes()))?;
         let mut session = Session { stream, input: Vec::new(), rows: Vec::new(), error: None };
-        session.answer(GREETING)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?;
+        session.answer(greeting)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?;
         Ok(session)
     }
 

@@ -8,7 +8,7 @@ use crate::witness::three;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Instant;
-use systole_lab::{CARDS, Prober, Process, last_lines};
+use systole_lab::{CARDS, Prober, Process, last_lines, require_program};
 
 /// Machines go by their numbers.
 pub const ALPHA: usize = 0;
@@ -60,6 +60,8 @@ pub fn version() -> u32 {
 impl Site {
     /// Set up, whole, and written to.
     pub fn new(keeper: &'static dyn Keeper) -> Site {
+        require_program("pg_createcluster");
+        Disk::require();
         let (mut pair, third) = three("", "");
         pair.prober = Prober::default();
         let (disks, lines) = (std::array::from_fn(|_| Disk::new("/var/lib")), BTreeSet::new());

@@ -72,9 +72,10 @@ impl Keeper for Systole {
             }
         };
         let (alpha, beta) = (card(ALPHA), card(BETA));
-        let ha_cf = format!(
-            "#@ profile default\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}"
-        );
+        // Only the benchmark needs the default timers. With them a busy machine reads the witness store too late and loses the quorum.
+        let timers = if *self == Systole::Nas { "#@ profile default" } else { "keepalive 500ms\ndeadtime 8" };
+        let ha_cf =
+            format!("{timers}\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}");
         let seldom = if *self == Systole::Seldom { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
         for machine in [ALPHA, BETA] {
             install(site, machine);

@@ -4,7 +4,7 @@
 use super::{SECRET, SHORT, frames, sealed, steady};
 use crate::hostile::calm::Calm;
 use crate::hostile::frames::{crc, next, read, sha1, signed};
-use crate::hostile::replayed::while_said_again;
+use crate::hostile::replayed::{cut_and_forget, while_said_again};
 use crate::pair::{HARESOURCES, pair, write};
 use std::time::{Duration, Instant};
 use systole_core::{Body, Message};
@@ -104,8 +104,7 @@ fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
         pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
         calm.holds(&pair, "alpha", "a recording");
         // The standby boots, and has forgotten how far it heard the owner.
-        pair.beta.power_cut();
-        std::fs::remove_file(pair.beta.node.disk("/var/lib/heartbeat/peers")).ok();
+        cut_and_forget(&mut pair);
         pair.beta.node.power_on().unwrap();
         pair.beta.start();
         pair.both_active();

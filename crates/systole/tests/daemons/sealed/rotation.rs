@@ -106,7 +106,7 @@ fn keygen_writes_a_file_that_check_takes_and_overwrites_none() {
 }
 
 #[test]
-#[ignore = "minutes"]
+#[ignore = "make soak"]
 fn a_thousand_changes_of_the_key_lose_no_beat() {
     let _alone = Turn::alone();
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
@@ -114,6 +114,7 @@ fn a_thousand_changes_of_the_key_lose_no_beat() {
     let calm = Calm::from_now(&pair);
     (0..1000).for_each(|_| rotate(&pair, ""));
     nothing_was_lost(&pair, &calm);
+    calm.no_heartbeat_was_late(&pair);
     let failed = pair.prober.look(|seen| seen.failed(calm.from, Instant::now()));
     println!("1,000 changes in {:.0?}; {failed} requests failed", calm.from.elapsed());
 }

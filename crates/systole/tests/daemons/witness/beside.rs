@@ -6,7 +6,7 @@ use crate::comparison::peer::{self, Product};
 use crate::comparison::setup::{Peer, Profile, Setup};
 use crate::pair::{Member, Pair};
 use std::time::{Duration, Instant};
-use systole_lab::Process;
+use systole_lab::{Process, require_program};
 
 const FAULTS: [&str; 4] =
     ["the nodes apart", "the owner cut from both", "the witness gone, then the owner", "power cut"];
@@ -59,8 +59,9 @@ fn other(peer: Peer) -> Room {
 }
 
 #[test]
-#[ignore = "minutes; prints figures"]
+#[ignore = "make bench-lab"]
 fn the_same_faults() {
+    ["pacemakerd", "corosync-qdevice", "corosync-qnetd", "keepalived"].into_iter().for_each(require_program);
     let measure = |peer: Peer, fault: usize| {
         let (mut pair, mut pi, _products, _more): Room = match peer {
             Peer::Systole => {

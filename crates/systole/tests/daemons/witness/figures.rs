@@ -36,7 +36,7 @@ fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut 
 }
 
 #[test]
-#[ignore = "minutes; prints figures"]
+#[ignore = "make bench-lab"]
 fn power_cuts() {
     let _alone = Turn::alone();
     with_each("power cut to the page", 5, |pair| {
@@ -49,7 +49,7 @@ fn power_cuts() {
 }
 
 #[test]
-#[ignore = "minutes; prints figures"]
+#[ignore = "make bench-lab"]
 fn splits() {
     with_each("18 s apart: two owners, and the longest time without a page", 1, |pair| {
         let from = Instant::now();
@@ -59,8 +59,9 @@ fn splits() {
     });
 }
 
+/// `SYSTOLE_PROGRAM` names an optimised program.
 #[test]
-#[ignore = "a minute; prints figures. SYSTOLE_PROGRAM names an optimised program"]
+#[ignore = "make bench-lab"]
 fn a_thousand_pairs() {
     let (_alone, place) = (Turn::alone(), tempfile::tempdir().unwrap());
     let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();

@@ -1,14 +1,15 @@
 //! A folder as the witness, behind a real sshd and a real S3 server.
 
-use super::{THIRD, TIMES, follow, no_split_makes_two_owners, says, three, voices};
+use super::{THIRD, TIMES, follow, no_split_makes_two_owners, says, shows, three, voices};
 use crate::pair::{Member, Pair, write};
 use std::io::Write;
 use std::process::{Command, Stdio};
 use std::time::Instant;
-use systole_lab::Process;
+use systole_lab::{Process, require_program, skip};
 
 /// An sshd with the user ha, who lets root of both nodes in as a person would be let in.
 pub(super) fn nas(pair: &Pair, pi: &Member) -> Process {
+    ["sshd", "ssh", "ssh-keygen"].into_iter().for_each(require_program);
     write(&pi.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
     pi.sh("echo 'ha:*:4000:4000::/var/ha:/bin/sh' >>/etc/passwd; mkdir -p /run/sshd /var/ha/.ssh");
     pi.sh("ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
@@ -56,9 +57,9 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
 fn with_an_object_store_no_split_makes_two_owners() {
     let moto = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/moto/bin/moto_server");
     if !std::path::Path::new(moto).exists() {
-        return writeln!(std::io::stderr(), "SKIPPED an object store: packaging/moto.sh has not installed moto")
-            .unwrap();
+        skip("moto is not installed: packaging/moto.sh installs it");
     }
+    require_program("curl");
     // A server in Python and a curl for each question are slow on a busy machine.
     let (mut pair, pi) = three("keepalive 500ms\ndeadtime 8\n", &format!("#@ witness s3:http://{THIRD}:5000/shop/ha"));
     // It has the files of this host, the network of the third machine, and ends with that machine.
@@ -86,16 +87,16 @@ fn two_folders_of_one_name_do_not_count() {
     }
     pair.up();
     follow(&pair, "pair");
-    says(&pair.alpha, &["status"], 1, "no third voice counts because of node beta: it finds another folder");
-    assert!(voices(&pair.beta)["lease_ms"].is_null());
+    shows(&pair, &pair.alpha, 1, "no third voice counts because of node beta: it finds another folder");
+    let quorum = voices(&pair.beta);
+    assert!(quorum["rule"] == "pair" && quorum["lease_ms"].is_null(), "{quorum}");
 }
 
 /// `status` sends a person to `witness test` just then.
 #[test]
 fn the_commands_end_although_the_mount_hangs() {
-    let Ok(disk) = std::fs::File::options().read(true).write(true).open("/dev/fuse") else {
-        return writeln!(std::io::stderr(), "SKIPPED a mount that hangs: there is no /dev/fuse").unwrap();
-    };
+    let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
+    let disk = disk.unwrap_or_else(|error| skip(format_args!("/dev/fuse: {error}")));
     let (pair, _pi) = three(TIMES, "#@ witness dir:/var/nas/ha");
     pair.alpha.sh("mkdir /var/nas");
     // Nobody reads what the kernel asks of this file system.
@@ -104,6 +105,12 @@ fn the_commands_end_although_the_mount_hangs() {
     mount.args(["mount", "-cint", "fuse", "-o", "fd=0,rootmode=40755,user_id=0,group_id=0", "hangs", "/var/nas"]);
     assert!(mount.stdin(disk.try_clone().unwrap()).status().unwrap().success());
     for verb in ["test", "setup"] {
-        says(&pair.alpha, &["witness", verb], 1, "does not count: it does not answer within 10 s");
+        let done = pair
+            .alpha
+            .node
+            .sh(&format!("SYSTOLE_TEST_TIMERS=witness-store-timeout=1000 systole witness {verb} 2>&1"))
+            .unwrap();
+        let said = done.out.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(done.code() == Some(1) && said.contains("does not count: it does not answer within 1 s"), "{done:?}");
     }
 }
