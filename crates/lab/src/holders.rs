@@ -114,12 +114,22 @@ impl Holders {
     /// # Errors
     /// Events were lost.
     pub fn gained(&self, from: Instant, until: Instant) -> Result<usize> {
-        let (mut held, mut count) = (BTreeMap::new(), 0);
-        for (at, machine, present) in self.events()? {
-            let before = held.insert(machine, present).unwrap_or(false);
-            count += usize::from(present && !before && at > from && at <= until);
-        }
-        Ok(count)
+        Ok(self.transitions()?.iter().filter(|(at, _, present)| *present && *at > from && *at <= until).count())
+    }
+
+    /// Each time after `from` that a machine gained the address (true) or lost it (false), in order. A renewal is neither.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn changes(&self, from: Instant) -> Result<Vec<(String, bool)>> {
+        let later = self.transitions()?.into_iter().filter(|(at, ..)| *at > from);
+        Ok(later.map(|(_, machine, present)| (machine, present)).collect())
+    }
+
+    fn transitions(&self) -> Result<Vec<(Instant, String, bool)>> {
+        let (mut held, mut events) = (BTreeMap::new(), self.events()?);
+        events.retain(|(_, machine, present)| held.insert(machine.clone(), *present).unwrap_or(false) != *present);
+        Ok(events)
     }
 
     /// When the first and the last address of the crowd came up on `machine`; nothing while one is missing there.
@@ -134,6 +144,8 @@ impl Holders {
     }
 
     fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
+        // The watching thread may not have had a processor since the kernel's last event.
+        self.inner.collect();
         let book = self.inner.book();
         match &book.trouble {
             Some(trouble) => bail!("{trouble}"),
@@ -175,16 +187,28 @@ impl Inner {
                 sockets.iter().map(|socket| PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)).collect();
             fds.push(PollFd::from_borrowed_fd(self.asleep.as_fd(), PollFlags::IN));
             let _ = poll(&mut fds, Some(&timespec(Duration::from_secs(1))));
-            let at = Instant::now();
             let mut rest = [0u8; 16];
             while matches!(rustix::io::read(&self.asleep, &mut rest), Ok(n) if n > 0) {}
-            self.collect(at);
+            self.collect();
         }
     }
 
-    fn collect(&self, at: Instant) {
+    /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
+    /// earlier loss on the first, which would look like two holders.
+    fn collect(&self) {
         let mut book = self.book();
-        let Book { sockets, events, crowds, trouble, .. } = &mut *book;
+        let at = Instant::now();
+        loop {
+            let known = book.events.len();
+            self.read_each(&mut book, at);
+            if book.events.len() == known {
+                return;
+            }
+        }
+    }
+
+    fn read_each(&self, book: &mut Book, at: Instant) {
+        let Book { sockets, events, crowds, trouble, .. } = book;
         for (machine, socket) in sockets.iter() {
             match read_changes(socket) {
                 Ok(changes) => {

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 /// The calling thread runs before everything that is not real-time, and before the daemons that are. Where that is refused the
 /// figures are those of a busy machine, as they were without it.
-pub(crate) fn goes_first() {
+pub fn goes_first() {
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let mut chrt = Command::new("chrt");
     chrt.args(["--reset-on-fork", "--fifo", "--pid", "60", &thread]);

@@ -32,6 +32,7 @@ pub use demo::{DemoOptions, demo};
 pub use direct::{DirectCable, DirectEnd};
 pub use download::Download;
 pub use holders::Holders;
+pub use instrument::goes_first;
 pub use lab::Lab;
 pub use member::Member;
 pub use node::{Machine, Node, Seen};

@@ -24,6 +24,9 @@ use std::time::{Duration, Instant};
 pub const PERIOD: Duration = Duration::from_millis(10);
 /// A request is given up after this. Below the kernel's first retransmission of a SYN (1 s).
 pub const LIMIT: Duration = Duration::from_millis(250);
+/// A client that waits longer than [`LIMIT`] adds no request while this many are in flight. On a busy machine they would pile up,
+/// overflow the server's listen backlog, and take the processors from the daemons.
+const PATIENT_IN_FLIGHT: usize = 8;
 /// A page larger than this is not ours.
 const PAGE_MAX: usize = 16 * 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
@@ -106,9 +109,11 @@ impl Shared {
                 // After a delay of our own: no burst to catch up. A thread that is always late would otherwise never rest, and with
                 // its priority nobody else would run.
                 next = if now - next < period { next + period } else { now + period };
-                match ask(target) {
-                    Ok(request) => flying.push(request),
-                    Err(_) => self.note(now, None),
+                if self.limit <= LIMIT || flying.len() < PATIENT_IN_FLIGHT {
+                    match ask(target) {
+                        Ok(request) => flying.push(request),
+                        Err(_) => self.note(now, None),
+                    }
                 }
             }
             let ready = wait(&flying, next);

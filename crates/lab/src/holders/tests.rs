@@ -43,3 +43,13 @@ fn what_a_kernel_still_says_after_the_power_cut_holds_nothing() {
     assert_eq!(holders.two_at_once(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
     assert_eq!(holders.now().unwrap(), ["b"]);
 }
+
+#[test]
+fn a_renewal_is_no_change() {
+    let start = Instant::now();
+    let holders = Holders::new(Ipv4Addr::LOCALHOST).unwrap();
+    let events = [(0, "a", true), (5, "a", true), (6, "b", false), (7, "a", false), (8, "b", true), (9, "b", true)];
+    holders.inner.book().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
+    assert_eq!(holders.changes(start).unwrap(), [("a".to_owned(), false), ("b".to_owned(), true)]);
+    assert_eq!(holders.gained(start, start + Duration::from_secs(1)).unwrap(), 1);
+}

@@ -19,8 +19,9 @@ pub struct Seen {
 }
 
 impl Seen {
+    /// A process of the server. Not the daemon's preflight check `apache2 -t`, whose command line is empty as it begins and ends.
     pub fn is_apache(&self) -> bool {
-        self.name == "apache2"
+        self.name == "apache2" && !self.line.is_empty() && !self.line.ends_with(" -t")
     }
 
     pub fn is_hands(&self) -> bool {
