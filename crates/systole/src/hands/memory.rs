@@ -6,6 +6,7 @@ use crate::bridge::{Begin, Level};
 use crate::protocol::Finding;
 use crate::state::peers::Heard;
 use crate::state::{self, Directory, Disk, Kept, Store, Writer};
+use crate::timer::Timer;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_core::{Generation, NodeName};
@@ -14,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// Until a failed write is tried again, and until the next look whether all is still there.
-const AGAIN: Duration = Duration::from_secs(30);
+const AGAIN: Timer = Timer::new("state-check", Duration::from_secs(30));
 /// A write that takes longer is told of.
 const HANGS: Duration = Duration::from_secs(10);
 
@@ -95,7 +96,7 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
                 changed = values.changed() => changed.is_ok(),
                 () = tokio::time::sleep(pause) => true,
             };
-            pause = AGAIN;
+            pause = AGAIN.get();
             let newest = values.borrow_and_update().clone();
             if !open && written.as_ref() == Some(&newest) {
                 return;

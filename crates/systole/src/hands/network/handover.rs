@@ -14,6 +14,7 @@ use super::kernel;
 use super::probe::{Probed, Probes};
 use crate::hands::agent::process::Turn;
 use crate::hands::task::{Locked, Task};
+use crate::timer::Timer;
 use rules::{FORWARDS, Side};
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
@@ -21,7 +22,7 @@ use systole_core::{GroupId, NodeName};
 use tokio::task::JoinHandle;
 
 /// The other node answers for the address at once.
-const PROBE: Duration = Duration::from_millis(30);
+const PROBE: Timer = Timer::new("handover-probe", Duration::from_millis(30));
 /// The old owner drains at least this long: a neighbour may have missed the new owner's first announcements.
 const DRAINS: Duration = Duration::from_secs(10);
 /// Between two looks for open connections, and the same while a stop waits.
@@ -82,7 +83,7 @@ impl Handover {
             let mut sides = kernel::snapshot().and_then(|now| Side::all(now.segments(&now.place_all(specs)?)?))?;
             for side in &mut sides {
                 let here: Vec<AddressSpec> = specs.iter().filter(|spec| side.ips.contains(&spec.ip)).cloned().collect();
-                match self.probes.probe(&here, PROBE).await {
+                match self.probes.probe(&here, PROBE.get()).await {
                     Probed::Held(holder) => side.other = Some(holder.mac),
                     Probed::Silent => return Err(format!("{from} does not serve on; its log says why")),
                     Probed::Useless(why) => return Err(why),
@@ -120,7 +121,7 @@ impl Handover {
     pub async fn drained(&self, specs: &[AddressSpec]) {
         let mut taken = false;
         while let Some(draining) = self.draining_for().filter(|draining| *draining < FORWARDS) {
-            taken |= draining > DRAINS || matches!(self.probes.probe(specs, PROBE).await, Probed::Held(_));
+            taken |= draining > DRAINS || matches!(self.probes.probe(specs, PROBE.get()).await, Probed::Held(_));
             if taken && !self.has_connections().await {
                 break;
             }

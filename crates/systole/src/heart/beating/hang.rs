@@ -2,13 +2,16 @@
 //! keep the peer from acting, and nobody would serve. Killed, it loses nothing: the next one finds what runs.
 //! Not here: killing it and starting the next (heart/hands.rs).
 
+use crate::timer::Timer;
+use std::time::Duration;
+
 const SECOND_NS: u64 = 1_000_000_000;
 /// Hands is an ordinary process: on a starved machine it may be late by much without hanging.
 const PATIENCE_MIN_NS: u64 = 2 * SECOND_NS;
 /// Where addresses do not expire, nothing presses.
 const PATIENCE_NS: u64 = 10 * SECOND_NS;
 /// Longer than the next one ever takes to come where one can be started at all.
-const MISSED_NS: u64 = 30 * SECOND_NS;
+const MISSED: Timer = Timer::new("hands-missing", Duration::from_secs(30));
 
 /// The questions to one hands.
 #[derive(Debug)]
@@ -69,7 +72,7 @@ impl Hang {
 
     /// Nothing can be started or stopped here, and nothing shows that this will end: the disk with the programs may be dead.
     pub fn is_missed(&self, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.spoke_ns) >= MISSED_NS
+        Duration::from_nanos(now_ns.saturating_sub(self.spoke_ns)) >= MISSED.get()
     }
 
     /// This process did not run itself: its own sleep is nobody else's silence.

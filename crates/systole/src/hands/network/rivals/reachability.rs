@@ -10,12 +10,13 @@ use crate::hands::network::snapshot::v4;
 use crate::hands::network::wire::ping;
 use crate::hands::task::Locked;
 use crate::media::resolve;
+use crate::timer::Timer;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 use systole_config::GATEWAY;
 use systole_config::address::AddressSpec;
 
-const PERIOD: Duration = Duration::from_secs(10);
+const PERIOD: Timer = Timer::new("address-ping", Duration::from_secs(10));
 /// More addresses than this take turns.
 const PER_PERIOD: usize = 64;
 
@@ -30,7 +31,7 @@ struct Check {
 pub async fn watch(addresses: Locked<Addresses>, claims: Locked<Claims>, ping_nodes: Vec<String>) {
     let (reporter, mut next) = (addresses.lock().reporter.clone(), 0);
     while !ping_nodes.is_empty() {
-        tokio::time::sleep(PERIOD).await;
+        tokio::time::sleep(PERIOD.get()).await;
         let address = |host: &String| if host == GATEWAY { resolve::gateway().ok() } else { host.parse().ok() };
         let checks = checks(&addresses.lock(), &ping_nodes.iter().filter_map(address).collect::<Vec<_>>());
         next = if next + PER_PERIOD < checks.len() { next + PER_PERIOD } else { 0 };
