@@ -101,16 +101,15 @@ fn run(seed: u64, span: Duration) {
         two: all.two + one.two,
     });
     println!("{}", line("all", &all));
+    assert!(all.times > 0, "no fault was tried");
     assert!(all.worst <= DARK_MAX, "a machine was left that could have served");
     assert!(all.two <= TWO_MAX, "two had the address");
     // And whatever it was, it ends well.
-    pair.wait("one owner", |pair| Ok(pair.holders.now()?.len() == 1));
-    let owner = pair.holders.now().unwrap().remove(0);
-    pair.settled(&owner);
+    pair.settled(&pair.sole_holder());
 }
 
 #[test]
-#[ignore = "minutes; make chaos"]
+#[ignore = "make chaos"]
 fn random_misfortunes_one_after_the_other() {
     let _alone = Turn::alone();
     run(number("CHAOS_SEED", u64::from(std::process::id())), Duration::from_secs(60 * number("CHAOS_MINUTES", 7)));

@@ -1,6 +1,6 @@
 //! The real daemon on two machines of the lab: starts, stops, stalls, splits, failures.
 //! What a step of `systole demo` shows already is not repeated here.
-use crate::pair::{DEADTIME, HARESOURCES, INITDEAD, Member, Pair, kill, pair, pair_over, signal, write};
+use crate::pair::{HARESOURCES, INITDEAD, Member, Pair, TIMEOUT, kill, pair, pair_over, patient_pair, signal, write};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
 
@@ -9,12 +9,12 @@ const NONE: [u32; 0] = [];
 
 #[test]
 fn started_together_the_home_node_serves_and_the_other_does_not() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     let from = Instant::now();
     pair.up();
     pair.undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE);
-    assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.alpha.systole(&["status"]).out);
+    pair.wait_until_healthy(&pair.alpha);
 }
 
 #[test]
@@ -30,22 +30,22 @@ fn alone_it_serves_after_initdead_and_not_before() {
 
 #[test]
 fn a_stalled_standby_does_not_declare_its_healthy_peer_dead() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
     pair.beta.daemon().signal(Signal::STOP).unwrap();
     pair.wait("alpha to declare beta dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     pair.beta.daemon().signal(Signal::CONT).unwrap();
     pair.wait("alpha to see beta again", |pair| Ok(pair.alpha.sees("beta") == "active"));
-    assert_eq!(pair.beta.sees("alpha"), "active", "{}", pair.logs());
     pair.settled("alpha");
+    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
     pair.undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
 }
 
 #[test]
 fn a_stalled_owner_that_wakes_up_ends_with_one_holder_and_one_service() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair("off", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
     pair.alpha.daemon().signal(Signal::STOP).unwrap();
@@ -53,28 +53,25 @@ fn a_stalled_owner_that_wakes_up_ends_with_one_holder_and_one_service() {
     pair.page("beta", from);
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-    pair.wait("one holder", |pair| Ok(pair.holders.now()?.len() == 1));
-    let winner = pair.holders.now().unwrap().remove(0);
+    pair.both_active();
+    let winner = pair.sole_holder();
     pair.settled(&winner);
-    let lost = if winner == "alpha" { pair.beta.apache() } else { pair.alpha.apache() };
-    assert_eq!(lost, NONE, "{}", pair.logs());
+    let loser = if winner == "alpha" { &pair.beta } else { &pair.alpha };
+    pair.wait("the loser to stop Apache", |_| Ok(loser.apache().is_empty()));
     pair.never_two(from);
 }
 
 #[test]
 fn the_only_cable_of_the_owner_pulled_is_answered_as_a_power_cut() {
-    let mut pair = pair_over("bcast eth0\n", "off", HARESOURCES);
+    // A failover that waited for initdead would come too late for the test.
+    let mut pair = pair_over("bcast eth0\n", "off", HARESOURCES).with_times(5, 600);
     pair.up();
     let from = pair.alpha.node.unplug().unwrap();
     pair.page("beta", from);
-    let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
-    assert!(outage < 2 * DEADTIME, "{outage:?}\n{}", pair.logs());
+    pair.wait_for_log(&pair.beta, "alpha is silent on all links, and no machine answers for the address");
     pair.settled("beta");
     let back = pair.alpha.node.plug().unwrap();
-    pair.wait("both to know each other active", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
-    });
+    pair.both_active();
     pair.settled("beta");
     pair.undisturbed("beta", back);
     pair.never_two(from);
@@ -82,12 +79,12 @@ fn the_only_cable_of_the_owner_pulled_is_answered_as_a_power_cut() {
 
 #[test]
 fn a_clean_stop_hands_over_without_waiting_for_deadtime() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
     pair.page("beta", from);
-    let status = pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap();
+    let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
     pair.settled("beta");
@@ -105,7 +102,7 @@ fn a_clean_stop_hands_over_without_waiting_for_deadtime() {
 
 #[test]
 fn standby_and_takeover_wait_for_the_result() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     for (words, owner) in [("standby", "beta"), ("takeover", "alpha")] {
@@ -119,9 +116,9 @@ fn standby_and_takeover_wait_for_the_result() {
 
 #[test]
 fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = pair("on", HARESOURCES).with_times(20, 60);
     pair.up();
-    let (from, apache, hands) = (Instant::now(), pair.alpha.apache(), pair.alpha.hands());
+    let (from, apache, hands) = (pair.browse_patiently(), pair.alpha.apache_main(), pair.alpha.hands());
     assert_eq!(hands.len(), 1, "{:?}", pair.alpha.node.processes());
     // As a program does that it was just starting, from a disk that hangs.
     let pid = Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap();
@@ -132,18 +129,16 @@ fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
         let now = pair.alpha.hands();
         Ok(now.len() == 1 && now != hands && pair.alpha.sees("beta") == "active")
     });
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < Duration::from_secs(1), "{gap:?}");
+    pair.wait_for_renewal(&pair.alpha);
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 #[test]
 fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
-    let (from, apache, hands) = (Instant::now(), pair.alpha.apache(), pair.alpha.hands());
+    let (from, apache, hands) = (Instant::now(), pair.alpha.apache_main(), pair.alpha.hands());
     assert!(signal(&[hands[0]], Signal::STOP));
     pair.wait("new hands that answer", |pair| {
         let now = pair.alpha.hands();
@@ -152,15 +147,15 @@ fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     pair.wait("the address again", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "Apache was not touched\n{}", pair.logs());
-    let said = pair.alpha.said();
-    assert!(said.contains("The process that runs the resources did not answer for 2 s and was killed."), "{said}");
+    assert_eq!(pair.alpha.apache_main(), apache, "Apache was not touched\n{}", pair.logs());
+    pair.wait_for_log(&pair.alpha, "The process that runs the resources did not answer for ");
 }
 
 /// Its disk is dead: heart beats on from memory, and nothing else can begin there.
 #[test]
 fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair("off", HARESOURCES).with_times(5, 60);
+    pair.set_timer("hands-missing", Duration::from_secs(8));
     pair.up();
     let from = Instant::now();
     let disk = |pair: &Pair, how: &str| {
@@ -180,38 +175,30 @@ fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
 
 #[test]
 fn after_a_split_one_side_stops_and_the_winner_is_not_touched() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair("off", HARESOURCES).with_times(5, 60);
     pair.up();
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
-    pair.wait("both without each other", |pair| {
-        Ok(pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead")
-    });
+    pair.both_dead();
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
     pair.answering("beta");
-    let before = [pair.alpha.apache(), pair.beta.apache()];
+    let before = pair.both().map(Member::apache_main);
     let healed = Instant::now();
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
-    pair.wait("both active again", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
-    });
-    pair.wait("one holder", |pair| Ok(pair.holders.now()?.len() == 1));
-    let winner = pair.holders.now().unwrap().remove(0);
+    pair.both_active();
+    let winner = pair.sole_holder();
     pair.page(&winner, healed);
     pair.settled(&winner);
-    let (won, lost, old) = if winner == "alpha" {
-        (pair.alpha.apache(), pair.beta.apache(), &before[0])
-    } else {
-        (pair.beta.apache(), pair.alpha.apache(), &before[1])
-    };
-    assert_eq!(won.first(), old.first(), "the winner's Apache is the one from before\n{}", pair.logs());
-    assert_eq!(lost, NONE, "{}", pair.logs());
+    let (won, lost, old) =
+        if winner == "alpha" { (&pair.alpha, &pair.beta, before[0]) } else { (&pair.beta, &pair.alpha, before[1]) };
+    pair.wait("the loser to stop Apache", |_| Ok(lost.apache().is_empty()));
+    assert_eq!(won.apache_main(), old, "the winner's Apache is the one from before\n{}", pair.logs());
 }
 
 #[test]
 fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
-    let mut pair = pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 fragile apache2\n");
+    let mut pair = patient_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 fragile apache2\n");
     let script = |start: &str| {
         format!(
             "#!/bin/sh\ncase $1 in\nstart) echo x >>/var/log/fragile; {start};;\n\
@@ -230,9 +217,9 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
     pair.settled("beta");
     let tried = attempts(&pair);
     assert!(tried > 0, "alpha is its home and had to try first\n{}", pair.logs());
-    for _ in 0..5 {
-        pair.settled("beta");
-    }
+    // That it stays so for minutes: scenarios/start-fails-at-home.
+    assert_eq!(pair.alpha.live_status().group().fitness, "failed");
+    pair.settled("beta");
     assert_eq!(attempts(&pair), tried, "it wanders\n{}", pair.logs());
     assert_eq!(pair.alpha.apache(), NONE);
     pair.never_two(from);
@@ -240,7 +227,7 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
 
 #[test]
 fn hands_says_goodbye_for_a_heart_that_was_killed() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     kill(pair.alpha.daemon().pid());
@@ -249,21 +236,17 @@ fn hands_says_goodbye_for_a_heart_that_was_killed() {
     pair.never_two(from);
     // By its goodbye and not by its silence.
     assert_eq!(pair.alpha.apache(), NONE);
-    let (alpha, beta) = (pair.alpha.said(), pair.beta.said());
-    assert!(alpha.contains("The other nodes are told that everything here is released."), "{alpha}\n{beta}");
-    assert!(!beta.contains("node alpha: is dead"), "{beta}");
+    pair.wait_for_log(&pair.alpha, "The other nodes are told that everything here is released.");
+    pair.wait_for_log(&pair.beta, "Received shutdown notice from 'alpha'.");
+    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
 }
 
 #[test]
 fn what_a_killed_daemon_left_running_is_cleaned_at_its_next_start() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair("off", HARESOURCES).with_times(5, 60);
     pair.up();
-    // Both processes at once, as the out-of-memory killer or a careless `kill` would: nobody is left to release.
-    let hands = pair.alpha.hands();
     let from = Instant::now();
-    for pid in hands.iter().copied().chain([pair.alpha.daemon().pid()]) {
-        kill(pid);
-    }
+    pair.alpha.kill_daemon();
     pair.page("beta", from);
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "the address has expired on alpha\n{}", pair.logs());
     pair.never_two(from);
@@ -272,14 +255,14 @@ fn what_a_killed_daemon_left_running_is_cleaned_at_its_next_start() {
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty()));
     pair.settled("beta");
     let from = Instant::now();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.both_active();
     pair.undisturbed("beta", from);
 }
 
 #[test]
 fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
     let line = "alpha 192.168.1.236/24/eth0 IPv6addr::fd00::99/64/eth0 marker::one::two apache2\n";
-    let mut pair = pair("off", line);
+    let mut pair = patient_pair("off", line);
     for member in [&pair.alpha, &pair.beta] {
         let script = "#!/bin/sh\n\
             case $3 in\n\
@@ -298,16 +281,17 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
     pair.settled("beta");
     assert_eq!(said(&pair.alpha), "start one two 2\nstop one two 2\n", "{}", pair.logs());
     assert_eq!(said(&pair.beta), "start one two 2\n", "{}", pair.logs());
-    let addresses = |member: &Member| member.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out;
+    let addresses = |member: &Member| member.sh("ip addr show eth0");
     assert!(addresses(&pair.beta).contains("fd00::99/64"), "{}", addresses(&pair.beta));
     assert!(!addresses(&pair.alpha).contains("fd00::99/64"), "{}", addresses(&pair.alpha));
 }
 
 #[test]
 fn an_address_that_somebody_removes_is_put_back() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     pair.alpha.node.sh("ip addr del 192.168.1.236/24 dev eth0").unwrap().ok("del").unwrap();
+    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by somebody else; it is put back");
     pair.settled("alpha");
     let addresses = pair.alpha.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out;
     assert!(addresses.contains("eth0:0"), "with its label\n{addresses}");

@@ -1,14 +1,24 @@
-//! `systole demo` interrupted, as a user does it: at the moment it has ended nothing is left.
-//! Not here: the steps; running the demo is their test.
+//! `systole demo` as a user runs it: to its end, and interrupted.
+//! Not here: the outages that it measures, which `make bench` bounds.
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+/// The one check without an outage that a slow answer fails: the demo's client gives a request up after 250 ms. Its step still
+/// breaks unless 200 requests in a row succeed in the end.
+const NO_SLOW_ANSWER: &str = "200 requests in a row";
+
+fn command(tmp: &Path) -> Command {
+    ["apache2", "nft"].into_iter().for_each(systole_lab::require_program);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
+    command.arg("demo").env("TMPDIR", tmp);
+    command
+}
+
 /// Starts the demo and reads on until it prints `line`.
 fn demo(tmp: &Path, line: &str) -> Child {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_systole"));
-    let mut child = command.arg("demo").env("TMPDIR", tmp).stdout(Stdio::piped()).spawn().unwrap();
+    let mut child = command(tmp).stdout(Stdio::piped()).spawn().unwrap();
     let mut out = BufReader::new(child.stdout.as_mut().unwrap());
     let mut seen = String::new();
     while !seen.contains(line) {
@@ -30,6 +40,37 @@ fn left(tmp: &Path) -> Vec<String> {
         }
     }
     found
+}
+
+/// The rows of the table at the end: step, what, outage, two holders, bound, verdict.
+fn table(out: &str) -> Vec<[&str; 6]> {
+    let rows = out.lines().skip_while(|line| !line.starts_with("----  ")).skip(1).take_while(|line| !line.is_empty());
+    let cells = rows.map(|row| row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect::<Vec<_>>());
+    cells.map(|cells| cells.try_into().unwrap()).collect()
+}
+
+/// Each step is carried out, each check holds, and the address is never on two nodes. Only the demo's time limits may be missed.
+#[test]
+fn every_step_of_the_tutorial_works() {
+    let _turn = systole_lab::Turn::take();
+    let tmp = tempfile::tempdir().unwrap();
+    let done = command(tmp.path()).output().unwrap();
+    let out = [done.stdout, done.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
+    let rows = table(&out);
+    let mut steps: Vec<u32> = rows.iter().map(|[step, ..]| step.parse().unwrap()).collect();
+    steps.dedup();
+    assert_eq!(steps, Vec::from_iter(1..=14), "{out}");
+    for &[_, what, outage, two_holders, _, verdict] in &rows {
+        let holds = match outage {
+            "-" => verdict == "PASS" || what.starts_with(NO_SLOW_ANSWER),
+            _ => two_holders == "0 s",
+        };
+        assert!(holds, "{what}\n{out}");
+    }
+    let any_failed = rows.iter().any(|[.., verdict]| *verdict != "PASS");
+    assert_eq!(done.status.code(), Some(i32::from(any_failed)), "{out}");
+    assert_eq!(std::fs::read_dir(tmp.path()).unwrap().count(), 0);
+    assert_eq!(left(tmp.path()), Vec::<String>::new());
 }
 
 #[test]

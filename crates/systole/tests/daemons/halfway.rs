@@ -1,28 +1,29 @@
 //! Commands that somebody interrupts when the daemon has heard them: what was begun comes to its end, and one node serves.
 //! Not here: a drill, which has steps of its own (night).
-use crate::pair::{HARESOURCES, Pair, pair};
+use crate::pair::{HARESOURCES, Pair, TIMEOUT, patient_pair};
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-const COMMANDS: [&str; 9] = [
-    "standby",
-    "takeover",
-    "move 192.168.1.236 beta",
-    "move 192.168.1.236 alpha",
-    "maintenance on --for 1h",
-    "maintenance off",
-    "cleanup",
-    "reload",
-    "restart",
+/// Each with the node that serves after it.
+const COMMANDS: [(&str, &str); 9] = [
+    ("standby", "beta"),
+    ("takeover", "alpha"),
+    ("move 192.168.1.236 beta", "beta"),
+    ("move 192.168.1.236 alpha", "alpha"),
+    ("maintenance on --for 1h", "alpha"),
+    ("maintenance off", "alpha"),
+    ("cleanup", "alpha"),
+    ("reload", "alpha"),
+    ("restart", "alpha"),
 ];
 
 #[test]
 fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     let asked = |pair: &Pair| pair.alpha.said().matches("Asked by").count();
-    for command in COMMANDS {
+    for (command, active) in COMMANDS {
         let before = asked(&pair);
         let words: Vec<&str> = ["systole"].into_iter().chain(command.split(' ')).collect();
         // One that is over before anybody looks was not halfway, and is as good.
@@ -31,18 +32,17 @@ fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
         begun.into_iter().for_each(|begun| drop(begun.signal(Signal::KILL)));
         if matches!(command, "reload" | "restart") {
             // Where no unit does it, the operator starts the next daemon.
-            let ended = pair.alpha.daemon().wait(Duration::from_secs(60)).unwrap();
+            let ended = pair.alpha.daemon().wait(TIMEOUT).unwrap();
             assert!(ended.is_some(), "{command}\n{}", pair.logs());
             pair.alpha.start();
         }
+        pair.settled(active);
         pair.wait(&format!("one node that serves after {command}"), |pair| {
             let groups = [&pair.alpha, &pair.beta].map(|member| member.status().group());
             let still = groups.iter().all(|group| group.is_still());
             Ok(still && pair.alpha.sees("beta") == "active" && pair.holders.now()?.len() == 1)
         });
-        let owner = pair.holders.now().unwrap().remove(0);
-        pair.settled(&owner);
     }
     pair.never_two(from);
-    assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.alpha.systole(&["status"]).out);
+    pair.wait_until_healthy(&pair.alpha);
 }

@@ -4,8 +4,13 @@ use crate::pair::{HARESOURCES, Member, Pair, pair_over};
 use std::time::Instant;
 use systole_lab::status::Medium;
 
+/// With a deadtime that leaves the addresses time for a stall, and is soon over for a dead link.
+fn over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
+    pair_over(media, auto_failback, haresources).with_times(5, 60)
+}
+
 fn medium(member: &Member, link: &str) -> Option<Medium> {
-    member.status().media.into_iter().find(|medium| medium.link == link)
+    member.live_status().media.into_iter().find(|medium| medium.link == link)
 }
 
 /// Starts both and waits until each hears the other on `link`.
@@ -26,47 +31,48 @@ fn meet(pair: &mut Pair, link: &str) {
 
 #[test]
 fn multicast_alone_joins_the_pair() {
-    meet(&mut pair_over("mcast eth0 239.0.0.42 694 1 0\n", "on", HARESOURCES), "eth0");
+    meet(&mut over("mcast eth0 239.0.0.42 694 1 0\n", "on", HARESOURCES), "eth0");
 }
 
 #[test]
 fn multicast_of_ipv6_alone_joins_the_pair() {
-    meet(&mut pair_over("mcast6 eth0 ff05::42 694 1 0\n", "on", HARESOURCES), "eth0");
+    meet(&mut over("mcast6 eth0 ff05::42 694 1 0\n", "on", HARESOURCES), "eth0");
 }
 
 #[test]
 fn unicast_with_both_addresses_in_both_files_joins_the_pair() {
-    meet(&mut pair_over("ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n", "on", HARESOURCES), "eth0");
+    meet(&mut over("ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n", "on", HARESOURCES), "eth0");
 }
 
 #[test]
 fn unicast_of_ipv6_alone_joins_the_pair() {
-    meet(&mut pair_over("ucast6 eth0 fd00::1\nucast6 eth0 fd00::2\n", "on", HARESOURCES), "eth0");
+    meet(&mut over("ucast6 eth0 fd00::1\nucast6 eth0 fd00::2\n", "on", HARESOURCES), "eth0");
 }
 
 #[test]
 fn a_serial_line_alone_joins_the_pair() {
-    meet(&mut pair_over("baud 115200\nserial /dev/ttyS0\n", "on", HARESOURCES), "/dev/ttyS0");
+    meet(&mut over("baud 115200\nserial /dev/ttyS0\n", "on", HARESOURCES), "/dev/ttyS0");
 }
 
 #[test]
 fn several_at_once_are_each_watched() {
     let media = "bcast eth0\nmcast eth0 239.0.0.42 695 1 0\nserial /dev/ttyS0\n";
-    let mut pair = pair_over(media, "on", HARESOURCES);
+    let mut pair = over(media, "on", HARESOURCES);
     meet(&mut pair, "eth0");
     pair.wait("the serial link too", |pair| Ok(pair.alpha.link_up("beta", "/dev/ttyS0")));
     pair.cable.cut();
     pair.wait("the serial link down alone", |pair| {
-        Ok(!pair.alpha.link_up("beta", "/dev/ttyS0") && pair.alpha.link_up("beta", "eth0"))
+        let beta = pair.alpha.status().node("beta");
+        Ok(!beta.link("/dev/ttyS0").up && beta.link("eth0").up)
     });
-    assert_eq!(pair.alpha.sees("beta"), "active");
+    assert_eq!(pair.alpha.live_status().node("beta").state, "active");
     pair.cable.restore();
     pair.wait("the serial link up again", |pair| Ok(pair.alpha.link_up("beta", "/dev/ttyS0")));
 }
 
 #[test]
 fn media_that_cannot_open_are_reported_and_tried_again() {
-    let mut pair = pair_over("bcast eth0\nbcast eth9\nserial /dev/ttyS9\n", "on", HARESOURCES);
+    let mut pair = over("bcast eth0\nbcast eth9\nserial /dev/ttyS9\n", "on", HARESOURCES);
     pair.up();
     for link in ["eth9", "/dev/ttyS9"] {
         let found = medium(&pair.alpha, link).unwrap();
@@ -92,7 +98,7 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
 /// Its address may come from a DHCP server, its VLAN from a program that starts later.
 #[test]
 fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
-    let mut pair = pair_over(crate::pair::MEDIA, "on", "alpha 192.168.1.236 apache2\n");
+    let mut pair = over(crate::pair::MEDIA, "on", "alpha 192.168.1.236 apache2\n");
     let on_alpha = |pair: &Pair, line: &str| pair.alpha.node.sh(line).unwrap().ok(line).map(drop).unwrap();
     on_alpha(&pair, "ip addr flush dev eth0 scope global");
     pair.alpha.start();
@@ -105,7 +111,8 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     on_alpha(&pair, "ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.wait("eth0 to carry beats", |pair| Ok(pair.beta.link_up("alpha", "eth0")));
     pair.settled("alpha");
-    assert!(!pair.alpha.said().contains("failed here"), "{}", pair.logs());
+    let said = pair.alpha.said();
+    assert!(!said.contains("failed here") && !said.contains("could not be started here"), "{said}");
     let from = pair.alpha.node.unplug().unwrap();
     pair.page("beta", from);
     pair.settled("beta");
@@ -114,17 +121,17 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
 #[test]
 fn a_stuck_serial_line_delays_no_beat_elsewhere() {
     // Fast beats fill the 64 KiB that the kernel keeps for a pseudo terminal within seconds.
-    let mut pair = pair_over(&format!("keepalive 20ms\n{}", crate::pair::MEDIA), "on", HARESOURCES);
+    // Deadtime is below the 3 s after which the line counts as stuck: a node that waited for the line would be declared dead.
+    let media = format!("keepalive 20ms\n{}", crate::pair::MEDIA);
+    let mut pair = pair_over(&media, "on", HARESOURCES).with_line("#@ expire off");
     meet(&mut pair, "/dev/ttyS0");
     pair.cable.stall(true);
-    let mut oldest = 0;
     pair.wait("the stuck line to be noticed", |pair| {
-        let link = pair.beta.status().node("alpha").link("eth0");
-        oldest = oldest.max(link.last_beat_ms.unwrap_or(u64::MAX));
         Ok(medium(&pair.alpha, "/dev/ttyS0").is_some_and(|medium| !medium.open))
     });
-    // Beats every 20 ms; one that waited for the line would have waited for seconds.
-    assert!(oldest < 1500, "a beat on eth0 was {oldest} ms old while the serial line was stuck\n{}", pair.logs());
+    pair.wait_for_heartbeat("eth0");
+    pair.wait_for_log(&pair.beta, "Link alpha:/dev/ttyS0 dead");
+    assert!(!pair.logs().contains(":eth0 dead"), "{}", pair.logs());
     pair.cable.stall(false);
     pair.wait("the line to move again", |pair| Ok(medium(&pair.alpha, "/dev/ttyS0").is_some_and(|medium| medium.open)));
     pair.wait("and to be heard", |pair| Ok(pair.beta.link_up("alpha", "/dev/ttyS0")));
@@ -140,10 +147,10 @@ fn reached(pair: &Pair, alive: bool) -> bool {
 fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
     // Of the group only one host is there.
     let pings = "deadping 2\nping 192.168.1.100\nping_group hosts 192.168.1.99 192.168.1.100\n";
-    let mut pair = pair_over(&format!("{}{pings}", crate::pair::MEDIA), "on", HARESOURCES);
+    let mut pair = over(&format!("{}{pings}", crate::pair::MEDIA), "on", HARESOURCES);
     pair.up();
     pair.wait("the ping nodes to answer both", |pair| Ok(reached(pair, true)));
-    pair.wait("a good verdict", |pair| Ok(pair.alpha.systole(&["status"]).code() == Some(0)));
+    pair.wait_until_healthy(&pair.alpha);
     let from = Instant::now();
     pair.client.silence(true).unwrap();
     pair.wait("the ping nodes to be dead for both", |pair| Ok(reached(pair, false)));
@@ -151,7 +158,7 @@ fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
     assert_eq!(status.code(), Some(1), "{}", status.out);
     assert!(status.out.contains("ping node 192.168.1.100 does not answer"), "{}", status.out);
     for member in [&pair.alpha, &pair.beta] {
-        assert!(member.said().contains("node 192.168.1.100: is dead (it answers no ping)"), "{}", pair.logs());
+        pair.wait_for_log(member, "node 192.168.1.100: is dead (it answers no ping)");
     }
     pair.client.silence(false).unwrap();
     pair.wait("the ping nodes to answer again", |pair| Ok(reached(pair, true)));

@@ -1,32 +1,36 @@
 //! Planned moves of a warm group, as its clients see them: with real daemons and real Apache, nobody loses a connection.
 //! Not here: what is warm and when (warm.rs).
-use crate::pair::{ADDRESS, Pair, pair};
+use crate::pair::{ADDRESS, Pair, TIMEOUT, pair};
+use rustix::process::Signal;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
-use systole_lab::{Download, Prober, Turn};
+use systole_lab::{Download, Prober, require_program};
 
-const SIZE: usize = 10_000_000;
-/// A client that loses the first packet of a connection waits a second for the next.
-const LOST: Duration = Duration::from_secs(1);
+/// Lasts for 150 s at the pace of the slow client.
+const SIZE: usize = 30_000_000;
 
 /// One group has an address of either family.
 const GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd00::236/64/eth0 apache2\n#@ warm=yes\n";
 const SIX: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x236);
 
 /// What a move leaves on the old owner while it serves on.
-const LEFT: &str = "ip route show table local proto 115; ip -6 route show table local proto 115; nft list tables";
+const LEFT: &str = "ip route show table local proto 115 && ip -6 route show table local proto 115 && nft list tables";
 
 /// A pair that is ready, with a large page on both, and on each another one.
 fn warm_pair() -> Pair {
-    let mut pair = pair("on", GROUP);
+    // The old active node answers this probe from user space for IPv6, which a busy machine delays beyond the usual 30 ms.
+    warm_pair_probing_for(Duration::from_secs(5))
+}
+
+fn warm_pair_probing_for(span: Duration) -> Pair {
+    require_program("nft");
+    // The eager client loads the machine: no address is to expire of that, and no hands process to count as hung.
+    let mut pair = pair("on", GROUP).with_times(20, 60);
+    pair.set_timer("handover-probe", span);
     pair.client.run("ip address add fd00::100/64 dev eth0 nodad").unwrap();
     for (member, letter, six) in [(&pair.alpha, b'a', "fd00::1"), (&pair.beta, b'b', "fd00::2")] {
         member.node.sh(&format!("ip address add {six}/64 dev eth0 nodad")).unwrap().ok("an IPv6 address").unwrap();
         std::fs::write(member.node.disk("/var/www/html/large"), vec![letter; SIZE]).unwrap();
-        // The machine under the lab may stand still for a second: no address is to expire of that.
-        let file = member.node.disk("/etc/ha.d/ha.cf");
-        let text = std::fs::read_to_string(&file).unwrap();
-        std::fs::write(&file, text.replace("deadtime 2", "deadtime 10").replace("initdead 4", "initdead 20")).unwrap();
     }
     pair.up();
     pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
@@ -34,7 +38,7 @@ fn warm_pair() -> Pair {
 }
 
 fn eager(pair: &Pair, address: IpAddr) -> Prober {
-    pair.client.probe_patiently(address, Duration::from_millis(2), LOST * 5).unwrap()
+    pair.client.probe_patiently(address, Duration::from_millis(2), TIMEOUT).unwrap()
 }
 
 fn download(pair: &Pair, address: IpAddr) -> Download {
@@ -43,16 +47,26 @@ fn download(pair: &Pair, address: IpAddr) -> Download {
     download
 }
 
-/// Every request so far was answered, and none of them late.
-fn nothing_lost(pair: &Pair, prober: &Prober) {
-    prober.look(|seen| {
-        let lost = seen.answers.iter().filter(|answer| answer.who.is_none()).count();
-        let slowest = seen.answers.iter().map(|answer| answer.done - answer.asked).max().unwrap();
-        println!("{} connections, {lost} lost, the slowest took {slowest:?}", seen.answers.len());
-        assert_eq!(lost, 0, "of {} connections\n{}", seen.answers.len(), pair.logs());
-        let stood_still = pair.logs().contains("This node did not run for");
-        assert!(slowest < LOST || stood_still, "one took {slowest:?}\n{}", pair.logs());
-    });
+/// How often the client's kernel has had to send the first packet of a connection again.
+fn repeated_syns(pair: &Pair) -> u64 {
+    let counters = std::fs::read_to_string(format!("/proc/{}/net/netstat", pair.client.pid())).unwrap();
+    let mut lines = counters.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
+    let (names, values) = (lines.next().unwrap(), lines.next().unwrap());
+    names.zip(values).find(|(name, _)| *name == "TCPSynRetrans").unwrap().1.parse().unwrap()
+}
+
+/// Every request so far was answered, and none had to be repeated: that would cost its client a second.
+fn nothing_lost(pair: &Pair, prober: &Prober, repeated_before: u64) {
+    let (all, lost) =
+        prober.look(|seen| (seen.answers.len(), seen.answers.iter().filter(|answer| answer.who.is_none()).count()));
+    assert!(all > 0 && lost == 0, "{lost} of {all} connections were lost\n{}", pair.logs());
+    assert_eq!(repeated_syns(pair), repeated_before, "first packets were lost\n{}", pair.logs());
+}
+
+/// The download is still under way, and ends with the whole file of alpha.
+fn completes(download: Download) {
+    assert!(download.got() < SIZE, "it was over before the moves were");
+    assert!(download.finish().unwrap() == vec![b'a'; SIZE], "all of it, and of one server");
 }
 
 #[test]
@@ -66,10 +80,10 @@ fn ten_moves_in_a_row_lose_nothing_over_ipv6() {
 }
 
 fn ten_moves(address: IpAddr) {
-    let _quiet = Turn::quiet();
     let mut pair = warm_pair();
     let checked = pair.alpha.systole(&["check"]).out;
     assert!(checked.contains("planned moves lose no connection"), "{checked}");
+    let repeated = repeated_syns(&pair);
     let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
     let group = pair.alpha.status().group().key;
     for turn in 0..10 {
@@ -86,10 +100,8 @@ fn ten_moves(address: IpAddr) {
             Ok(prober.look(|seen| seen.steady(moved, to, 20)) && download.got() > before)
         });
     }
-    println!("ten moves in {:?}, {} bytes of the download meanwhile", from.elapsed(), download.got());
-    assert!(download.got() < SIZE, "it was over before the moves were");
-    assert!(download.finish().unwrap() == [b'a'; SIZE], "all of it, and of one server");
-    nothing_lost(&pair, &prober);
+    completes(download);
+    nothing_lost(&pair, &prober, repeated);
     pair.never_two(from);
     // Thousands of its connections would wait for the next owner, and keep the machine busy for a minute.
     drop(prober);
@@ -113,8 +125,8 @@ fn who_serves_on_without_the_ipv6_address_is_not_taken_for_its_owner() {
 
 /// Everybody forgets his neighbours and asks anew, while the old owner has a long talk with one of them.
 fn all_ask_anew(address: IpAddr) {
-    let _quiet = Turn::quiet();
     let pair = warm_pair();
+    let repeated = repeated_syns(&pair);
     let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
@@ -122,7 +134,7 @@ fn all_ask_anew(address: IpAddr) {
     // Not what is being asked for: the kernel would throw away the packets that wait for the answer.
     let forget = "ip neighbour flush dev eth0 nud reachable nud stale nud delay nud probe";
     for _ in 0..20 {
-        pair.alpha.node.sh(forget).unwrap();
+        pair.alpha.sh(forget);
         pair.client.run(forget).unwrap();
         let (now, before) = (Instant::now(), download.got());
         pair.wait("both to be served", |_| {
@@ -134,35 +146,29 @@ fn all_ask_anew(address: IpAddr) {
         later.filter(|answer| answer.who.as_deref() == Some("alpha")).count()
     });
     assert_eq!(others, 0, "answers of alpha\n{}", pair.logs());
-    assert!(download.got() < SIZE && download.finish().unwrap() == [b'a'; SIZE], "all of it");
-    nothing_lost(&pair, &prober);
+    assert_ne!(pair.alpha.sh(LEFT), "", "alpha drains while the download lasts");
+    completes(download);
+    nothing_lost(&pair, &prober, repeated);
     pair.never_two(from);
     assert!(!pair.logs().contains("also answers"), "{}", pair.logs());
     // When nobody needs it any more it ends.
-    pair.wait("the end of it", |pair| Ok(pair.alpha.node.sh(LEFT)?.out.is_empty()));
+    pair.wait("the end of it", |pair| Ok(pair.alpha.sh(LEFT).is_empty()));
 }
 
 #[test]
 fn a_daemon_that_ends_waits_for_its_clients() {
-    let _quiet = Turn::quiet();
     let mut pair = warm_pair();
+    let repeated = repeated_syns(&pair);
     let (from, prober) = (Instant::now(), eager(&pair, ADDRESS.into()));
     let download = download(&pair, SIX.into());
-    let ends = std::thread::scope(|scope| {
-        let ends = scope.spawn(|| pair.alpha.stop());
-        let moved = Instant::now();
-        while !prober.look(|seen| seen.steady(moved, "beta", 20)) {
-            assert!(moved.elapsed() < Duration::from_secs(60), "beta does not serve");
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        let got = download.got();
-        assert!(got < SIZE);
-        assert!(download.finish().unwrap() == [b'a'; SIZE], "all of it");
-        ends.join()
-    });
-    ends.unwrap();
+    pair.alpha.daemon().signal(Signal::TERM).unwrap();
+    pair.wait("beta to serve", |_| Ok(prober.look(|seen| seen.steady(from, "beta", 20))));
+    assert!(pair.alpha.daemon().running(), "{}", pair.logs());
+    completes(download);
+    let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
+    assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert!(pair.alpha.apache().is_empty(), "{}", pair.logs());
-    nothing_lost(&pair, &prober);
+    nothing_lost(&pair, &prober, repeated);
     pair.never_two(from);
     let left = pair.alpha.node.sh(LEFT).unwrap();
     assert_eq!((left.code(), left.out.as_str()), (Some(0), ""));
@@ -170,7 +176,7 @@ fn a_daemon_that_ends_waits_for_its_clients() {
 
 #[test]
 fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
-    let pair = warm_pair();
+    let pair = warm_pair_probing_for(Duration::from_millis(30));
     for member in [&pair.alpha, &pair.beta] {
         let hidden = member.node.sh("mount --bind /bin/false $(command -v nft)").unwrap();
         assert_eq!(hidden.code(), Some(0), "{}", hidden.err);
@@ -183,8 +189,6 @@ fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
     pair.settled("beta");
     pair.never_two(from);
     assert!(download.finish().is_err(), "this is what the other tests would see without it");
-    let said = pair.alpha.said();
-    assert!(said.contains("connections that are open here will be lost in the move to beta: nft ended"), "{said}");
-    let said = pair.beta.said();
-    assert!(said.contains("connections that were open on alpha are lost in this move: alpha does not"), "{said}");
+    pair.wait_for_log(&pair.alpha, "connections that are open here will be lost in the move to beta: nft ended");
+    pair.wait_for_log(&pair.beta, "connections that were open on alpha are lost in this move: alpha does not");
 }

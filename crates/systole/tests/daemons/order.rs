@@ -1,100 +1,81 @@
 //! The order in which a group leaves a machine: from the last in the line to the first, the address last of all; where another
 //! machine has the address too it goes before everything else. On two machines of the lab.
-use crate::pair::{HARESOURCES, Member, Pair, pair, pair_over, signal, write};
+use crate::pair::{Lifetime, Pair, TIMEOUT, pair, pair_over, patient_pair, signal, write};
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use std::path::Path;
 
-/// Two machines that answer for one address, once they hear each other again.
-const TWO: Duration = Duration::from_millis(300);
-/// How long the loser's Apache takes to end.
-const STUCK: Duration = Duration::from_secs(5);
+/// Addresses of machines that are stopped stay, as those of a virtual machine that stands still with its kernel. And no expiry
+/// can do the daemon's work.
+const STAYS: &str = "#@ expire off";
 
-/// What runs on a machine, Apache apart.
-fn rest(member: &Member) -> Vec<u32> {
-    let all = member.node.processes().unwrap().into_iter();
-    all.filter(|p| !p.zombie && p.name != "apache2" && p.pid != 1).map(|p| p.pid).collect()
+/// A group whose last service ends only when the test lets it.
+const GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop\n";
+const SHOP: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/shop;;\n\
+                    stop) touch /var/stopping; until [ -e /var/may-stop ]; do sleep 0.05; done; rm -f /run/shop;;\n\
+                    status) [ -e /run/shop ] && echo running || echo stopped;;\nesac\n";
+
+fn up_with_shop(mut pair: Pair) -> Pair {
+    pair.write("resource.d/shop", SHOP, 0o755);
+    pair.up();
+    pair.wait("all of the group to run", |pair| Ok(pair.alpha.status().group().here == "running"));
+    pair
 }
 
-/// Addresses of machines that are stopped stay, as those of a virtual machine that stands still with its kernel.
-fn stays(pair: &Pair) {
-    pair.edit(|text| format!("{text}#@ expire off\n"));
+fn wait_for_the_stop(pair: &Pair) {
+    pair.wait("the stop of the shop to begin", |pair| Ok(pair.alpha.node.disk("/var/stopping").exists()));
 }
 
-/// Other times than those of most tests.
-fn times(pair: &Pair, deadtime: &str, initdead: &str) {
-    for member in [&pair.alpha, &pair.beta] {
-        let text = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
-        let text = text.replace("deadtime 2\n", &format!("deadtime {deadtime}\n"));
-        write(&member.node, "ha.cf", &text.replace("initdead 4\n", &format!("initdead {initdead}\n")), 0o644);
-    }
-}
-
-/// From `begun` on both hear each other, and alpha, whose Apache stands still, has lost.
-fn alpha_gives_way(pair: &Pair, apache: &[u32], begun: Instant) {
-    pair.wait("beta to be the sole holder", |pair| Ok(pair.holders.now()? == ["beta"]));
-    let two = pair.holders.two_at_once(begun, Instant::now()).unwrap();
-    println!("two owners for {two:?}");
-    assert!(begun.elapsed() < STUCK, "the address was kept until Apache ended\n{}", pair.logs());
-    std::thread::sleep(STUCK.saturating_sub(begun.elapsed()));
-    signal(apache, Signal::CONT);
+/// Both hear each other again, and alpha has lost: its address is gone when the stop of its first service begins.
+fn alpha_gives_way(pair: &Pair) {
+    wait_for_the_stop(pair);
+    assert_eq!(pair.alpha.lifetime(), Lifetime::Absent, "{}", pair.logs());
     pair.settled("beta");
+    pair.alpha.sh("touch /var/may-stop");
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty()));
-    assert!(two <= TWO, "{two:?}\n{}", pair.logs());
 }
 
 #[test]
 fn a_machine_that_stood_still_drops_the_address_before_it_stops_its_services() {
-    let _quiet = Turn::quiet();
-    let mut pair = pair("off", HARESOURCES);
-    stays(&pair);
-    pair.up();
-    let (apache, rest) = (pair.alpha.apache(), rest(&pair.alpha));
+    let pair = up_with_shop(pair("off", GROUP).with_line(STAYS));
+    let all = pair.alpha.node.pids(|_| true).unwrap();
+    assert!(signal(&all, Signal::STOP));
     pair.alpha.node.silence(true).unwrap();
-    signal(&apache, Signal::STOP);
-    signal(&rest, Signal::STOP);
     pair.wait("beta to hold it too", |pair| Ok(pair.holders.now()?.len() == 2));
     pair.answering("beta");
-    let begun = pair.alpha.node.silence(false).unwrap();
-    signal(&rest, Signal::CONT);
-    alpha_gives_way(&pair, &apache, begun);
+    pair.alpha.node.silence(false).unwrap();
+    assert!(signal(&all, Signal::CONT));
+    alpha_gives_way(&pair);
 }
 
 #[test]
 fn after_a_split_the_loser_drops_the_address_before_it_stops_its_services() {
-    let _quiet = Turn::quiet();
-    let mut pair = pair_over("bcast eth0\n", "off", HARESOURCES);
-    pair.up();
-    let apache = pair.alpha.apache();
+    let pair = up_with_shop(pair_over("bcast eth0\n", "off", GROUP).with_line(STAYS));
     pair.alpha.node.silence(true).unwrap();
     pair.wait("both to hold it", |pair| Ok(pair.holders.now()?.len() == 2));
     pair.answering("beta");
-    signal(&apache, Signal::STOP);
-    let begun = pair.alpha.node.silence(false).unwrap();
-    alpha_gives_way(&pair, &apache, begun);
+    pair.alpha.node.silence(false).unwrap();
+    alpha_gives_way(&pair);
 }
 
 #[test]
 fn in_a_planned_stop_the_address_stays_until_its_turn_however_long_a_service_takes() {
-    let mut pair = pair("off", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop\n");
-    let shop = "#!/bin/sh\ncase $1 in\nstart) touch /run/shop;;\nstop) sleep 3; rm -f /run/shop;;\n\
-                status) [ -e /run/shop ] && echo running || echo stopped;;\nesac\n";
-    pair.write("resource.d/shop", shop, 0o755);
-    pair.up();
-    let from = Instant::now();
-    let said = pair.alpha.systole(&["standby"]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
-    assert!(from.elapsed() > Duration::from_secs(3));
+    let mut pair = up_with_shop(patient_pair("off", GROUP));
+    let from = pair.browse_patiently();
+    let mut standby = pair.alpha.node.spawn("standby", &["systole", "standby"]).unwrap();
+    wait_for_the_stop(&pair);
+    pair.wait_for_renewal(&pair.alpha);
+    pair.uninterrupted("alpha", from);
+    assert!(standby.running(), "{}", pair.logs());
+    pair.alpha.sh("touch /var/may-stop");
+    let status = standby.wait(TIMEOUT).unwrap();
+    assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     pair.settled("beta");
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    println!("no page for {:?}", gap.length);
-    assert!(gap.length < Duration::from_millis(1500), "{gap:?}\n{}", pair.logs());
     pair.never_two(from);
 }
 
 /// The routes of alpha, without the address that they speak from.
 fn routes(pair: &Pair) -> Vec<String> {
-    let shown = pair.alpha.node.run(&["ip", "route", "show"]).unwrap().out;
+    let shown = pair.alpha.sh("ip route show");
     let bare = |line: &str| line.split(" src ").next().unwrap_or_default().trim().to_owned();
     shown.lines().map(bare).collect()
 }
@@ -102,16 +83,16 @@ fn routes(pair: &Pair) -> Vec<String> {
 /// Debian's own IPsrcaddr.
 #[test]
 fn routes_that_a_script_set_outlive_a_killed_daemon() {
-    let mut pair = pair("off", "alpha 192.168.1.236 IPsrcaddr::192.168.1.236 apache2\n");
+    systole_lab::require_program("/etc/ha.d/resource.d/IPsrcaddr");
+    // The address has to outlast the script's stop, on a busy machine too.
+    let mut pair = pair("off", "alpha 192.168.1.236 IPsrcaddr::192.168.1.236 apache2\n").with_times(15, 60);
     for member in [&pair.alpha, &pair.beta] {
         for (name, mode) in [("shellfuncs", 0o644), ("resource.d/hto-mapfuncs", 0o755), ("resource.d/IPsrcaddr", 0o755)]
         {
-            let text = std::fs::read_to_string(std::path::Path::new("/etc/ha.d").join(name)).unwrap();
+            let text = std::fs::read_to_string(Path::new("/etc/ha.d").join(name)).unwrap();
             write(&member.node, name, &text, mode);
         }
     }
-    // A right that is longer than the script takes.
-    times(&pair, "8", "8");
     let before = routes(&pair);
     assert_eq!(before.len(), 2, "{before:?}");
     pair.up();
@@ -125,11 +106,15 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     assert!(!pair.alpha.said().contains("went away with"), "{}", pair.alpha.said());
     // Nobody is left.
     pair.alpha.start();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-    pair.wait("alpha to take it", |pair| Ok(pair.beta.systole(&["standby"]).code() == Some(0)));
+    pair.both_active();
+    pair.wait("alpha to be fit", |pair| {
+        Ok(pair.alpha.status().group().fitness == "fit"
+            && pair.both().iter().all(|member| member.status().is_settled()))
+    });
+    pair.wait_for_heartbeat("eth0");
+    pair.beta.systole(&["standby"]).ok("standby").unwrap();
     pair.settled("alpha");
-    let hands = pair.alpha.hands();
-    signal(&[hands, vec![pair.alpha.daemon().pid()]].concat(), Signal::KILL);
+    pair.alpha.kill_daemon();
     pair.settled("beta");
     assert_eq!(routes(&pair), Vec::<String>::new(), "this is what the kernel does");
     pair.alpha.start();
@@ -147,9 +132,7 @@ fn asked(pair: &Pair, line: &str) -> usize {
 
 #[test]
 fn a_changed_line_changes_what_changed() {
-    let mut pair = pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop old\n");
-    // A restart may take `initdead`. The address would expire before a busy machine has started the next daemon.
-    times(&pair, "2", "60");
+    let mut pair = patient_pair("on", "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 shop old\n");
     for member in [&pair.alpha, &pair.beta] {
         for name in ["shop", "old", "new"] {
             let script = format!(
@@ -160,7 +143,7 @@ fn a_changed_line_changes_what_changed() {
         }
     }
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
     write(
         &pair.alpha.node,
         "haresources",
@@ -170,24 +153,21 @@ fn a_changed_line_changes_what_changed() {
     let said = pair.alpha.systole(&["restart"]);
     assert!(said.code() == Some(1) && said.err.contains("the files have errors"), "{said:?}");
     write(&pair.alpha.node, "haresources", "alpha 192.168.1.236 apache2 shop 192.168.1.237 new\n", 0o644);
-    let said = pair.alpha.systole(&["restart"]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
+    let said = pair.when_ready(&pair.alpha, &["restart"]);
     for words in
         ["old is not in its line any more", "192.168.1.237 is new, and is started", "new is new, and is started"]
     {
         assert!(said.out.contains(words), "{words}: {said:?}");
     }
     assert!(!said.out.contains("is restarted"), "{said:?}");
-    assert!(pair.alpha.daemon().wait(Duration::from_secs(5)).unwrap().is_some());
+    assert!(pair.alpha.daemon().wait(TIMEOUT).unwrap().is_some());
     pair.alpha.start();
     pair.wait("the new line", |pair| Ok(asked(pair, "new start") == 1 && asked(pair, "old stop") == 1));
     pair.settled("alpha");
     assert_eq!((asked(&pair, "shop start"), asked(&pair, "shop stop")), (1, 0), "{}", pair.logs());
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     let shown = pair.alpha.node.run(&["ip", "address", "show", "dev", "eth0"]).unwrap().out;
     assert!(shown.contains("192.168.1.237/"), "{shown}");
-    pair.undisturbed("alpha", from);
     // The other machine has the earlier line still, with the same address under another name.
-    assert_eq!(pair.holders.two_at_once(from, Instant::now()).unwrap(), Duration::ZERO, "{}", pair.logs());
-    assert_eq!(pair.prober.look(|seen| seen.failed(from, Instant::now())), 0, "{}", pair.logs());
+    pair.uninterrupted("alpha", from);
 }

@@ -1,17 +1,20 @@
 //! The lab's pair as tests use it: fast times, real Apache, and calls that panic with the logs of both daemons.
 //! Not here: any scenario.
 
+mod checks;
+
 use crate::{asked, levels};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Finished, Logs, Node, Process, Seen, Status, Stop, Turn, Wiring};
 
+pub use checks::Lifetime;
 pub use systole_lab::{ADDRESS, CLIENT, signal};
 
 pub const DEADTIME: Duration = Duration::from_secs(2);
 pub const INITDEAD: Duration = Duration::from_secs(4);
 /// How long a test waits for what must come before it gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Requests for the page in a second. A test that needs more has a prober of its own.
 const ASKED: u32 = 50;
 
@@ -59,19 +62,25 @@ pub fn pair(auto_failback: &str, haresources: &str) -> Pair {
     pair_over(MEDIA, auto_failback, haresources)
 }
 
-/// The same over other media.
+/// A pair for tests that do not wait for deadtime. Its addresses last 8 s; those of [`pair`] last a second, so a stall of the
+/// machine under the lab makes them expire.
+pub fn patient_pair(auto_failback: &str, haresources: &str) -> Pair {
+    pair(auto_failback, haresources).with_times(10, 60)
+}
+
+/// [`pair`] over other media.
 pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
-    Pair::new(Some(Turn::take()), PATIENCE, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
+    Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
 }
 
 /// The same with this ha.cf and the usual group.
 pub fn pair_with(ha_cf: &str) -> Pair {
-    Pair::new(Some(Turn::take()), PATIENCE, |node| equipped(node, ha_cf, HARESOURCES))
+    Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, ha_cf, HARESOURCES))
 }
 
 /// One of several pairs of a test that runs alone. Its page is asked for only `second` times a second, to spare the machine.
 pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> Pair {
-    let mut pair = Pair::new(None, PATIENCE, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
+    let mut pair = Pair::new(None, TIMEOUT, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
     pair.browse(Duration::from_secs(1) / second).unwrap();
     Pair { steady: second as usize, ..pair }
 }
@@ -124,6 +133,22 @@ impl Pair {
         for member in self.both_mut() {
             member.timers += &format!("{name}={},", length.as_millis());
         }
+    }
+
+    /// Replaces deadtime and initdead, in seconds, before the daemons start. Warntime becomes half of deadtime.
+    pub fn with_times(self, deadtime: u64, initdead: u64) -> Pair {
+        let stays = |line: &&str| !["warntime ", "deadtime ", "initdead "].iter().any(|word| line.starts_with(word));
+        self.edit(|text| {
+            let rest: String = text.split_inclusive('\n').filter(stays).collect();
+            format!("deadtime {deadtime}\ninitdead {initdead}\n{rest}")
+        });
+        self
+    }
+
+    /// Adds a line to ha.cf before the daemons start.
+    pub fn with_line(self, line: &str) -> Pair {
+        self.edit(|text| format!("{text}{line}\n"));
+        self
     }
 
     /// Writes a file into /etc/ha.d of both machines.
@@ -194,7 +219,10 @@ impl<M: Logs> Pair<M> {
         });
         assert_eq!(others, 0, "pages of others\n{}", self.logs());
         self.never_two(from);
-        assert_eq!(self.holders.now().unwrap(), [who], "{}", self.logs());
+        let changes = self.holders.changes(from).unwrap();
+        assert!(!changes.iter().any(|(name, gained)| *gained && name != who), "{changes:?}\n{}", self.logs());
+        // A stall may just have made a short-lived address expire.
+        self.wait(&format!("{who} to hold the address alone"), |pair| Ok(pair.holders.now()? == [who]));
     }
 
     /// No two machines have held the address at once since `from`.
@@ -231,7 +259,7 @@ impl Member {
     /// Stops the daemon in good order and waits for its end.
     pub fn stop(&mut self) {
         self.daemon().signal(Signal::TERM).unwrap();
-        let status = self.daemon().wait(PATIENCE).unwrap();
+        let status = self.daemon().wait(TIMEOUT).unwrap();
         assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", self.said());
     }
 

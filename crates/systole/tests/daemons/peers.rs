@@ -2,12 +2,17 @@
 //! heard in one direction only. Named in `status`, alive, and not taken from.
 //! Not here: the same in virtual time (scenarios/wrong-key-*), groups without an address (core).
 use crate::hostile::frames::{frame, sha1};
-use crate::pair::{HARESOURCES, INITDEAD, Member, pair, write};
+use crate::pair::{HARESOURCES, Member, Pair, pair, write};
 use std::time::Instant;
 use systole_core::{Body, Generation, Message, NodeName, NodeState, Sequence, Uuid};
 use systole_wire::encode_net;
 
 const NONE: [u32; 0] = [];
+
+/// A node that has never understood its peer decides after initdead.
+fn impatient_pair() -> Pair {
+    pair("on", HARESOURCES).with_times(6, 6)
+}
 
 fn has(member: &Member, other: &str, word: &str) -> bool {
     member.status().node(other).named.iter().any(|state| state == word || state.get(word).is_some())
@@ -19,7 +24,7 @@ fn key(member: &Member, secret: &str) {
 
 #[test]
 fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = impatient_pair();
     key(&pair.beta, "not-the-one-of-alpha");
     let from = Instant::now();
     pair.alpha.start();
@@ -27,23 +32,17 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     pair.wait("both to name it", |pair| {
         Ok(has(&pair.alpha, "beta", "wrong-key") && has(&pair.beta, "alpha", "wrong-key"))
     });
-    pair.wait("one to serve", |pair| Ok(pair.holders.now()?.len() == 1));
-    let winner = pair.holders.now().unwrap().remove(0);
+    let winner = pair.sole_holder();
     pair.settled(&winner);
     let (won, lost) = if winner == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
-    pair.wait("the other one to say why it waits", |_| {
-        let why = lost.why();
-        Ok(why.contains("speaks with another key than ours, service alive"))
-    });
-    while from.elapsed() < INITDEAD * 3 {
-        pair.settled(&winner);
-    }
+    pair.wait_for_reason(lost, "speaks with another key than ours, service alive");
+    pair.settled(&winner);
     assert_eq!(lost.apache(), NONE, "{}", pair.logs());
     let page = won.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
     assert!(page.out.contains("with another key than ours; it counts as alive"), "{}", page.out);
     assert!(page.out.contains("make authkeys the same on both nodes"), "{}", page.out);
-    assert!(won.said().contains("arrive on"), "{}", won.said());
+    pair.wait_for_log(won, "arrive on");
     pair.never_two(from);
 
     // Mended, nothing moves.
@@ -53,23 +52,24 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     key(lost, if winner == "alpha" { "a-secret-of-the-test" } else { "not-the-one-of-alpha" });
     lost.start();
     pair.both_active();
-    assert!(pair.alpha.status().node("beta").named.is_empty() && pair.beta.status().node("alpha").named.is_empty());
+    pair.wait("both to report nothing of each other", |pair| {
+        Ok(pair.alpha.live_status().node("beta").named.is_empty()
+            && pair.beta.live_status().node("alpha").named.is_empty())
+    });
     pair.never_two(mended);
 }
 
 #[test]
 fn an_owner_is_not_taken_from_because_its_peer_came_back_with_another_key() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = impatient_pair();
     pair.up();
     let from = Instant::now();
     pair.beta.stop();
     key(&pair.beta, "not-the-one-of-alpha");
     pair.beta.start();
     pair.wait("beta to name it", |pair| Ok(has(&pair.beta, "alpha", "wrong-key")));
-    let waited = Instant::now();
-    while waited.elapsed() < INITDEAD * 2 {
-        pair.settled("alpha");
-    }
+    pair.wait_for_reason(&pair.beta, "speaks with another key than ours, service alive");
+    pair.settled("alpha");
     pair.undisturbed("alpha", from);
     // And the owner's death is noticed as ever: its address is silent.
     let cut = pair.alpha.power_cut();
@@ -79,7 +79,8 @@ fn an_owner_is_not_taken_from_because_its_peer_came_back_with_another_key() {
 
 #[test]
 fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
-    let mut pair = pair("on", HARESOURCES);
+    systole_lab::require_program("nft");
+    let mut pair = impatient_pair();
     pair.up();
     let from = Instant::now();
     pair.cable.cut();
@@ -96,13 +97,13 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
     pair.cable.restore();
     pair.both_active();
     pair.wait("alpha to say that it is over", |pair| Ok(pair.alpha.said().contains("Node beta hears us again.")));
-    assert!(pair.alpha.status().node("beta").named.is_empty());
+    assert!(pair.alpha.live_status().node("beta").named.is_empty());
     pair.undisturbed("alpha", from);
 }
 
 #[test]
 fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nobody_has() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = impatient_pair();
     let stranger = pair.lab.stranger("192.168.1.2/24").unwrap();
     let from = Instant::now();
     pair.alpha.start();
@@ -124,9 +125,12 @@ fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nob
         stranger.shout(&unreadable)?;
         Ok(pair.holders.now()? == ["alpha"])
     });
-    let page = pair.alpha.systole(&["status"]).out;
-    assert!(page.contains("speaks on eth0 a version that cannot be read here"), "{page}");
-    assert!(page.contains("install the same version on both nodes"), "{page}");
+    pair.wait("the status to explain it", |pair| {
+        stranger.shout(&unreadable)?;
+        let page = pair.alpha.systole(&["status"]).out;
+        Ok(page.contains("speaks on eth0 a version that cannot be read here")
+            && page.contains("install the same version on both nodes"))
+    });
     pair.settled("alpha");
     pair.never_two(from);
 }

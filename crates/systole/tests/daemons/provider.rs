@@ -2,7 +2,7 @@
 //! Not here: addresses that move by ARP (install.rs).
 
 use crate::documents::{blocks, document};
-use crate::pair::{CLIENT, Pair, pair_over, write};
+use crate::pair::{CLIENT, Pair, TIMEOUT, pair_over, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -60,13 +60,13 @@ impl Provider {
         }
     }
 
-    fn serve(&mut self, mut stream: &TcpStream) -> std::io::Result<()> {
-        stream.set_read_timeout(Some(Duration::from_secs(2)))?;
+    fn serve(provider: &Mutex<Provider>, mut stream: &TcpStream) -> std::io::Result<()> {
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let mut reader = BufReader::new(stream);
         let head: Vec<_> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
         let length = head.iter().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
         let body = serde_json::from_reader(reader.take(length.unwrap_or(0))).unwrap_or_default();
-        let (status, answer) = self.answer(&head, &body);
+        let (status, answer) = provider.lock().unwrap().answer(&head, &body);
         stream.write_all(format!("HTTP/1.0 {status} \r\n\r\n{answer:#}").as_bytes())
     }
 
@@ -82,7 +82,7 @@ impl Provider {
             while let Some(provider) = weak.upgrade() {
                 match listener.accept() {
                     // A node may lose its power in the middle of a request.
-                    Ok((stream, _)) => drop(provider.lock().unwrap().serve(&stream)),
+                    Ok((stream, _)) => drop(std::thread::spawn(move || Provider::serve(&provider, &stream))),
                     Err(_) => std::thread::sleep(Duration::from_millis(20)),
                 }
             }
@@ -93,10 +93,12 @@ impl Provider {
 
 /// A pair with the files of the page. Only the API's host differs.
 fn rented() -> Pair {
+    systole_lab::require_program("curl");
     let page = document("docs/providers.md");
     let block = |word| blocks(&page, word).concat();
     let links: String = block("ha.cf").split_inclusive('\n').filter(|line| line.contains("eth0")).collect();
-    let pair = pair_over(&format!("{links}#@ probe off\n#@ monitor 1s\n"), "off", &block("haresources"));
+    let pair =
+        pair_over(&format!("{links}#@ probe off\n#@ monitor 1s\n"), "off", &block("haresources")).with_times(8, 60);
     let settings = block("conf").replace("https://api.hetzner.cloud", &format!("http://{CLIENT}"));
     assert!(settings.contains(CLIENT), "only the stand-in may be asked");
     for (member, server) in [(&pair.alpha, ALPHA), (&pair.beta, BETA)] {
@@ -119,16 +121,18 @@ fn the_script_of_the_manual_keeps_the_route_with_the_group() {
     pair.page("alpha", Instant::now());
 
     provider().down = Some(0);
-    pair.wait("checks while the API is down", |_| Ok(provider().down >= Some(4)));
+    pair.wait("checks while the API is down", |_| Ok(provider().down.is_some_and(|failed| failed >= 4)));
     pair.page("alpha", Instant::now());
     provider().down = None;
 
     // A split brain can leave the route with the node that yields.
     provider().assign(BETA);
+    pair.wait("alpha to take the route back", |_| Ok(provider().server == Some(ALPHA)));
     pair.page("alpha", Instant::now());
 
     provider().locked = true;
     pair.alpha.systole(&["standby"]).ok("standby").unwrap();
+    assert!(!provider().locked, "no assignment was refused");
     pair.page("beta", Instant::now());
 
     let cut = pair.beta.power_cut();

@@ -1,19 +1,19 @@
 //! Ping nodes and who serves, with real daemons on two machines of the lab: a difference that lasts hands over, what both
 //! lose moves nothing. In virtual time: crates/core/src/cluster/tests/reach.rs.
-use crate::pair::{HARESOURCES, Member, Pair, pair, pair_with};
+use crate::pair::{HARESOURCES, Member, Pair, pair, patient_pair};
 use std::time::{Duration, Instant};
 
-const WITH_PING: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nudpport 694\nbcast eth0\nserial /dev/ttyS0\n\
-                         auto_failback on\nping 192.168.1.100\ndeadping 2\nnode alpha beta\n";
 const DEAF: &str = "nft 'add table ip noping; add chain ip noping in { type filter hook input priority 0; }; \
                     add rule ip noping in icmp type echo-reply drop'";
 
 fn watched() -> Pair {
-    pair_with(WITH_PING)
+    systole_lab::require_program("nft");
+    // A failback waits for two deadtimes, so deadtime is short, and the address must not depend on it.
+    pair("on", HARESOURCES).with_line("ping 192.168.1.100\ndeadping 2\n#@ expire off")
 }
 
 fn reaches(member: &Member) -> bool {
-    member.status().pings.first().is_some_and(|ping| ping.alive)
+    member.live_status().pings.first().is_some_and(|ping| ping.alive)
 }
 
 fn lose(member: &Member, lost: bool) {
@@ -32,16 +32,14 @@ fn who_reaches_more_ping_nodes_for_long_enough_serves() {
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
     assert!(from.elapsed() >= Duration::from_secs(2), "deadping was not over");
     pair.settled("beta");
-    assert!(pair.beta.why().contains("which reaches fewer ping nodes"), "{}", pair.beta.why());
-    assert!(pair.alpha.said().contains("ping node(s) answer this node"), "{}", pair.alpha.said());
-    let away = Instant::now();
-    while away.elapsed() < Duration::from_secs(8) {
-        pair.settled("beta");
-    }
+    pair.wait_for_reason(&pair.beta, "which reaches fewer ping nodes");
+    pair.wait_for_log(&pair.alpha, "ping node(s) answer this node");
+    assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
     // Reached again, its home gets it back, and it stays there.
     lose(&pair.alpha, false);
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.settled("alpha");
+    assert_eq!(pair.moves("alpha", from), ["beta", "alpha"], "{}", pair.logs());
     pair.never_two(from);
 }
 
@@ -51,28 +49,27 @@ fn what_both_lose_moves_nothing() {
     pair.up();
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
-    lose(&pair.alpha, true);
-    lose(&pair.beta, true);
+    // One rule on the switch, so that both lose it at the same moment. Longer spans: scenarios/ping-lost-by-both-or-briefly.
+    let rules = "add table bridge noping; add chain bridge noping in { type filter hook forward priority 0; }; \
+                 add rule bridge noping in ip saddr 192.168.1.100 icmp type echo-reply drop";
+    let on_switch = |rules: &str| pair.lab.on_switch(&["nft", rules]).unwrap().ok(rules).unwrap();
+    on_switch(rules);
     pair.wait("nobody to reach it", |pair| Ok(!reaches(&pair.alpha) && !reaches(&pair.beta)));
-    let lost = Instant::now();
-    while lost.elapsed() < Duration::from_secs(6) {
-        pair.settled("alpha");
-    }
-    lose(&pair.beta, false);
-    lose(&pair.alpha, false);
+    pair.settled("alpha");
+    on_switch("delete table bridge noping");
     pair.wait("both to reach it", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }
 
 fn unanswered(member: &Member) -> bool {
-    member.status().rivals.iter().any(|rival| rival.unanswered)
+    member.live_status().rivals.iter().any(|rival| rival.unanswered)
 }
 
 #[test]
 fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it() {
-    let mut pair = pair("on", HARESOURCES);
-    pair.write("ha.cf", &WITH_PING.replace("ping 192.168.1.100", "#@ ping gateway"), 0o644);
+    let mut pair = patient_pair("on", HARESOURCES).with_line("#@ ping gateway");
+    pair.set_timer("address-ping", Duration::from_secs(1));
     pair.up();
     pair.wait("both to reach the gateway", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
@@ -85,5 +82,5 @@ fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it
     pair.wait("alpha to say that it is", |pair| Ok(!unanswered(&pair.alpha)));
     pair.settled("alpha");
     pair.never_two(from);
-    assert!(pair.alpha.said().contains("192.168.1.100 answers 192.168.1.236 again"), "{}", pair.alpha.said());
+    pair.wait_for_log(&pair.alpha, "192.168.1.100 answers 192.168.1.236 again");
 }

@@ -1,31 +1,30 @@
 //! What should be on a node against what is there: what another program takes away or adds on machines of the lab is
 //! mended, named in the log, and not fought over for ever. Not here: services (services.rs).
-use crate::pair::{HARESOURCES, Member, Pair, pair};
+use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
 use std::time::Instant;
 
 const DEL: &str = "ip addr del 192.168.1.236/24 dev eth0";
 const ADD: &str = "ip addr add 192.168.1.236/24 dev eth0";
 
 fn has_it(member: &Member) -> bool {
-    member.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out.contains("192.168.1.236/")
+    member.sh("ip addr show eth0").contains("192.168.1.236/")
 }
 
 #[test]
 fn a_restarted_network_costs_no_move() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    pair.alpha.sh("ip addr flush dev eth0; sleep 0.5; ip addr add 192.168.1.1/24 brd + dev eth0");
+    pair.alpha.sh("ip addr flush dev eth0");
+    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by somebody else; it is put back");
+    pair.alpha.sh("ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    // Where lifetimes are as short as here, a busy machine may have to wait for the next beat.
-    let told = ["192.168.1.236 was removed by somebody else; it is put back", "192.168.1.236 is gone; the next beat"];
-    assert!(told.iter().any(|words| pair.alpha.said().contains(words)), "{}", pair.logs());
 }
 
 #[test]
 fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
-    let mut pair = pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
+    let mut pair = patient_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
     pair.up();
     let from = Instant::now();
     pair.wait("a failure that counts", |pair| {
@@ -38,25 +37,25 @@ fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
     });
     pair.settled("beta");
     pair.never_two(from);
-    let said = pair.alpha.said();
-    assert!(said.contains("another program") && said.contains("(2 failures here within 10 min), to beta"), "{said}");
+    pair.wait_for_log(&pair.alpha, "another program");
+    pair.wait_for_log(&pair.alpha, "(2 failures here within 10 min), to beta");
 }
 
 #[test]
 fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unfit() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     for count in 1..=3 {
         pair.beta.sh(ADD);
         let told = |member: &Member| member.said().matches("192.168.1.236 was added here by somebody else").count();
         pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && told(&pair.beta) == count));
     }
-    assert_eq!(pair.beta.status().group().fitness, "fit");
+    assert_eq!(pair.beta.live_status().group().fitness, "fit");
     pair.beta.sh(ADD);
     pair.wait("beta to say so", |pair| Ok(pair.beta.status().group().fitness == "failed"));
-    let why = pair.beta.why();
+    let why = pair.beta.live_status().group().why;
     assert!(why.contains("another program adds it here again and again"), "{why}");
-    assert_eq!(pair.alpha.status().group().here, "running");
+    assert_eq!(pair.alpha.live_status().group().here, "running");
     pair.beta.sh(DEL);
     // What is asked for after that is refused with the reason, until somebody says that it is mended.
     assert_eq!(pair.alpha.systole(&["standby"]).code(), Some(1));
@@ -67,7 +66,7 @@ fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unf
 
 #[test]
 fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
     // The client is a neighbour: without that route it gets no page.
@@ -79,18 +78,17 @@ fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
     pair.settled("alpha");
     pair.alpha.sh("ip route add default via 192.168.1.100 dev eth0");
     pair.wait("alpha to be content", |pair| Ok(pair.alpha.shown()["troubles"] == serde_json::json!([])));
-    let said = pair.alpha.said();
     for words in
         ["(192.168.1.0/24 dev eth0) was removed by somebody else; it is put back", "there is a default route again"]
     {
-        assert!(said.contains(words), "{words} is not in\n{said}");
+        pair.wait_for_log(&pair.alpha, words);
     }
     pair.never_two(from);
 }
 
 #[test]
 fn a_route_that_is_removed_again_and_again_moves_the_group_in_the_end() {
-    let mut pair = pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
+    let mut pair = patient_pair("off", &format!("{HARESOURCES}#@ retries=1/10m\n"));
     pair.up();
     let from = Instant::now();
     pair.wait("the move", |pair| {
@@ -99,5 +97,5 @@ fn a_route_that_is_removed_again_and_again_moves_the_group_in_the_end() {
     });
     pair.settled("beta");
     pair.never_two(from);
-    assert!(pair.alpha.said().contains("the route to its neighbours, was removed"), "{}", pair.alpha.said());
+    pair.wait_for_log(&pair.alpha, "the route to its neighbours, was removed");
 }

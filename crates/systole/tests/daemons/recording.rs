@@ -1,6 +1,6 @@
 //! Recordings of a real pair: power cut, takeover, failback, standby, killed hands; all play to the same decisions.
 //! Not here: damaged recordings (systole-sim), the files themselves (hands/record).
-use crate::pair::{HARESOURCES, kill, pair};
+use crate::pair::{HARESOURCES, kill, patient_pair};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
@@ -16,7 +16,7 @@ fn files(node: &Node) -> Vec<PathBuf> {
 
 #[test]
 fn recordings_of_a_real_pair_play_to_the_same_decisions() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     pair.record(true);
     pair.up();
 
@@ -53,6 +53,5 @@ fn recordings_of_a_real_pair_play_to_the_same_decisions() {
         assert!(said.contains("identical"), "{said}");
         assert_eq!(said.contains("gap"), index == 3, "only the second hands of beta begins behind a gap: {said}");
         assert_eq!(text.contains("\"Exit\""), index % 2 == 1, "a life that ended well is there to its end: {said}");
-        eprintln!("{said}");
     }
 }

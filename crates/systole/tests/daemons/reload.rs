@@ -1,16 +1,16 @@
 //! `systole reload` under load: what did not change goes on, and what is wrong changes nothing.
-use crate::pair::{HARESOURCES, Pair, pair, write};
-use crate::restart::fast_pair;
+use crate::pair::{HARESOURCES, Pair, patient_pair, write};
 use crate::stalls::number;
 use std::time::Instant;
+use systole_lab::Side;
 
 /// The three steps of docs/security.md, on one node after the other.
 #[test]
 fn keys_are_changed_while_both_nodes_beat_on() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let lives = |pair: &Pair| [&pair.alpha, &pair.beta].map(|member| member.status().generation);
+    let lives = |pair: &Pair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
     let before = lives(&pair);
     let (old, new) = ("1 sha1 a-secret-of-the-test\n", "2 sha1 another-secret-of-the-test\n");
     for (keys, proves) in [
@@ -39,7 +39,7 @@ fn keys_are_changed_while_both_nodes_beat_on() {
 /// After the next power cut the machine would run by them, or not at all.
 #[test]
 fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     let good = |name: &str| std::fs::read_to_string(pair.alpha.node.disk(&format!("/etc/ha.d/{name}"))).unwrap();
     let (ha_cf, keys) = (good("ha.cf"), good("authkeys"));
@@ -72,17 +72,14 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
 /// A line that comes and goes beside the one that visitors need, on both nodes, each time read by `reload`.
 #[test]
 fn while_lines_come_and_go_those_that_stay_lose_no_request() {
-    let mut pair = fast_pair("");
+    let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
     for change in 0..number("RELOADS", 4) {
         let more = if change % 2 == 0 { "alpha 192.168.1.237/24/eth0\n" } else { "" };
         pair.write("haresources", &format!("{HARESOURCES}{more}"), 0o644);
-        // Without a unit the next daemon is for the user to start. Until it is there the other node refuses to go too.
-        pair.wait("beta to read them", |pair| Ok(pair.beta.systole(&["reload"]).code() == Some(0)));
-        pair.beta.start();
-        pair.wait("alpha to read them", |pair| Ok(pair.alpha.systole(&["reload"]).code() == Some(0)));
-        pair.alpha.start();
+        pair.reload(Side::Beta);
+        pair.reload(Side::Alpha);
         pair.wait("both by the new files, and all of them served", |pair| {
             let (alpha, beta) = (pair.alpha.status(), pair.beta.status());
             let groups = alpha.groups;
@@ -90,10 +87,8 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
             Ok(serve && beta.hands && beta.groups.len() == groups.len())
         });
     }
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
-    assert_eq!(pair.prober.look(|seen| seen.failed(from, Instant::now())), 0, "{}", pair.logs());
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     // What would interrupt it needs a word more, and what is wrong changes nothing.
     write(&pair.alpha.node, "resource.d/cache", "#!/bin/sh\n", 0o755);
     write(&pair.alpha.node, "haresources", &HARESOURCES.replace("apache2", "cache apache2"), 0o644);

@@ -1,31 +1,19 @@
 //! A daemon is started again, killed or by plan, within the lifetime of its addresses: nothing moves. On two machines of the
 //! lab; in virtual time: scenarios/killed-and-back-*, scenarios/restart-*.
-use crate::pair::{Member, Pair, kill, pair_with, signal};
+use crate::pair::{HARESOURCES, Lifetime, Pair, TIMEOUT, pair, patient_pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// A lifetime of 8 s.
-const SLOW: &str = "keepalive 500ms\nwarntime 3\ndeadtime 10\ninitdead 20\nudpport 694\nbcast eth0\nserial /dev/ttyS0\n\
-                    auto_failback on\nnode alpha beta\n";
-
+/// A lifetime of 13 s, which is enough to start a daemon on a busy machine.
 fn slow_pair() -> Pair {
-    pair_with(SLOW)
-}
-
-/// Fast times, and a lifetime of a second; a long initdead costs two that hear each other nothing.
-const FAST: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 60\nudpport 694\nbcast eth0\nserial /dev/ttyS0\n\
-                    auto_failback on\nnode alpha beta\n";
-
-pub fn fast_pair(extra: &str) -> Pair {
-    pair_with(&format!("{FAST}{extra}"))
+    pair("on", HARESOURCES).with_times(15, 60)
 }
 
 /// `systole restart` on alpha; its daemon is gone afterwards.
 fn restart(pair: &mut Pair, within: &str) {
-    let said = pair.alpha.systole(&["restart", "--within", within]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
+    let said = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
     assert!(said.out.contains(&format!("beta waits for {within} s")), "{said:?}");
-    let status = pair.alpha.daemon().wait(Duration::from_secs(2)).unwrap();
+    let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert_eq!(pair.alpha.hands().len(), 1, "somebody has to stop what runs if no daemon comes");
 }
@@ -35,45 +23,23 @@ fn lines(text: &str, word: &str) -> usize {
     text.lines().filter(|line| line.contains(word)).count()
 }
 
-/// The seconds that the kernel leaves the service address on alpha; nothing where it stays.
-fn valid_s(pair: &Pair) -> Option<u32> {
-    let shown = pair.alpha.node.run(&["ip", "address", "show", "dev", "eth0"]).unwrap().out;
-    let after = shown.split_once("192.168.1.236/").unwrap().1.split_once("valid_lft ").unwrap().1;
-    after.split("sec").next()?.parse().ok()
-}
-
-/// Heart and hands, as the out-of-memory killer would: nobody is left to release.
-fn kill_both(member: &mut Member) {
-    let hands = member.hands();
-    for pid in hands.into_iter().chain([member.daemon().pid()]) {
-        kill(pid);
-    }
-}
-
 #[test]
 fn killed_and_back_within_the_lifetime_nothing_moves() {
     let mut pair = slow_pair();
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
-    for _ in 0..3 {
-        kill_both(&mut pair.alpha);
-        // As the service manager does it.
-        std::thread::sleep(Duration::from_secs(1));
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    for round in 1..=3 {
+        pair.alpha.kill_daemon();
         pair.alpha.start();
-        pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("kept as it ran on")));
-        assert!(pair.alpha.said().contains("runs on here as it was; nothing was moved."), "{}", pair.alpha.said());
-        pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-        pair.settled("alpha");
+        pair.wait_for_reason(&pair.alpha, "kept as it ran on");
+        pair.wait("alpha to log it", |pair| {
+            Ok(lines(&pair.alpha.said(), "runs on here as it was; nothing was moved.") == round)
+        });
+        pair.both_active();
+        pair.wait_for_renewal(&pair.alpha);
     }
-    // Longer than a lifetime: it is renewed again.
-    let kept = Instant::now();
-    while kept.elapsed() < Duration::from_secs(12) {
-        pair.settled("alpha");
-    }
-    pair.undisturbed("alpha", from);
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < Duration::from_secs(1), "{gap:?}");
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     assert_eq!(pair.beta.apache(), Vec::<u32>::new());
 }
 
@@ -83,23 +49,20 @@ fn alone_killed_and_back_it_goes_on_serving() {
     pair.up();
     pair.beta.power_cut();
     pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
-    kill_both(&mut pair.alpha);
-    std::thread::sleep(Duration::from_secs(1));
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    pair.alpha.kill_daemon();
     pair.alpha.start();
-    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("no other machine answers for it")));
-    pair.settled("alpha");
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < Duration::from_secs(1), "{gap:?}");
+    pair.wait_for_reason(&pair.alpha, "no other machine answers for it");
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 #[test]
 fn what_another_machine_has_taken_meanwhile_is_given_up() {
-    let mut pair = slow_pair();
+    let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
     let from = Instant::now();
-    kill_both(&mut pair.alpha);
+    pair.alpha.kill_daemon();
     pair.page("beta", from);
     // Somebody puts the address back with a lifetime, as if it had never gone.
     pair.alpha.node.silence(true).unwrap();
@@ -112,37 +75,31 @@ fn what_another_machine_has_taken_meanwhile_is_given_up() {
     pair.alpha.node.silence(false).unwrap();
     pair.alpha.start();
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty() && pair.holders.now()? == ["beta"]));
-    assert!(pair.alpha.said().contains("Releasing resource group"), "{}", pair.alpha.said());
+    pair.wait_for_log(&pair.alpha, "Releasing resource group");
     assert!(!pair.alpha.said().contains("nothing was moved"), "{}", pair.alpha.said());
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.both_active();
 }
 
 /// The tutorial's promise for an upgrade: not one request is lost, for longer than deadtime without a daemon.
-fn nothing_is_missed(extra: &str, expires: bool) {
-    let mut pair = fast_pair(extra);
+/// `usual` waits until the next daemon has given the address its usual lifetime.
+fn nothing_is_missed(mut pair: Pair, usual: impl FnOnce(&Pair)) {
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache());
-    restart(&mut pair, "20");
-    let first = pair.alpha.said();
-    assert!(valid_s(&pair).is_some_and(|left| (10..=18).contains(&left)), "{:?}", valid_s(&pair));
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    restart(&mut pair, "60");
+    // Longer than deadtime, and over before beta stops waiting.
+    pair.wait("the lifetime for the restart", |pair| Ok(matches!(pair.alpha.lifetime(), Lifetime::Seconds(11..=57))));
     let status = pair.beta.systole(&["status"]);
     assert!(status.out.contains("restarting, back within"), "{status:?}");
-    std::thread::sleep(Duration::from_secs(5));
+    pair.wait_for_silence(Duration::from_secs(11));
     pair.alpha.start();
-    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.why().contains("kept as it ran on")));
-    pair.wait("its own lifetime again", |pair| {
-        Ok(if expires { valid_s(pair) <= Some(1) } else { valid_s(pair).is_none() })
-    });
-    // Longer than all that was left: it is renewed, or stays.
-    while from.elapsed() < Duration::from_secs(25) {
-        pair.settled("alpha");
-    }
-    pair.undisturbed("alpha", from);
-    assert_eq!(pair.prober.look(|seen| seen.failed(from, Instant::now())), 0, "{}", pair.logs());
-    assert_eq!(pair.alpha.apache().first(), apache.first(), "the same Apache\n{}", pair.logs());
-    assert_eq!(lines(&first, "This daemon ends to be started again within 20 s"), 1, "{first}");
+    pair.wait_for_reason(&pair.alpha, "kept as it ran on");
+    usual(&pair);
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
+    let alpha = pair.alpha.said();
+    assert_eq!(lines(&alpha, "This daemon ends to be started again within 60 s"), 1, "{alpha}");
     let beta = pair.beta.said();
-    assert_eq!(lines(&beta, "Node alpha restarts its daemon and is back within 20 s"), 1, "{beta}");
+    assert_eq!(lines(&beta, "Node alpha restarts its daemon and is back within 60 s"), 1, "{beta}");
     assert_eq!(lines(&beta, "Node alpha was started anew"), 1, "{beta}");
     for word in ["is dead", "dead.", "Late heartbeat"] {
         assert_eq!(lines(&beta, word), 0, "{word}: {beta}");
@@ -151,36 +108,43 @@ fn nothing_is_missed(extra: &str, expires: bool) {
 
 #[test]
 fn restarted_by_plan_for_longer_than_deadtime_not_one_page_is_missed() {
-    nothing_is_missed("", true);
+    nothing_is_missed(patient_pair("on", HARESOURCES), |pair| {
+        let left = pair.wait_for_renewal(&pair.alpha);
+        assert!(left <= 8, "renewed for {left} s at a deadtime of 10 s");
+    });
 }
 
 /// An address that stays for ever gets an end for the time of the restart, and loses it when it is known whose it is.
 #[test]
 fn where_addresses_do_not_expire_a_planned_restart_keeps_them_too() {
-    nothing_is_missed("#@ expire off\n", false);
+    nothing_is_missed(patient_pair("on", HARESOURCES).with_line("#@ expire off"), |pair| {
+        pair.wait("a permanent address", |pair| Ok(pair.alpha.lifetime() == Lifetime::Forever));
+    });
 }
 
 #[test]
 fn what_does_not_come_back_from_its_restart_is_taken_when_its_time_is_over() {
-    let mut pair = fast_pair("");
+    // A failover that waited for initdead would come too late for the test. The exact moment: scenarios/restart-never-comes-back.
+    let mut pair = pair("on", HARESOURCES).with_times(5, 600);
     pair.up();
     let from = Instant::now();
-    restart(&mut pair, "20");
-    pair.page("beta", from);
-    let after = from.elapsed();
-    assert!(after > Duration::from_secs(19) && after < Duration::from_secs(24), "{after:?}\n{}", pair.logs());
+    restart(&mut pair, "10");
+    let after = pair.first_page("beta", from).unwrap() - from;
+    assert!(after > Duration::from_secs(9), "{after:?}\n{}", pair.logs());
+    pair.wait_for_log(&pair.beta, "Node alpha restarts its daemon and is back within 10 s");
+    pair.wait_for_log(&pair.beta, "node alpha: is dead");
     pair.never_two(from);
     pair.settled("beta");
     // Two that write to one disk would destroy what is on it.
     pair.wait("nothing on alpha", |pair| Ok(pair.alpha.apache().is_empty() && pair.alpha.hands().is_empty()));
     pair.alpha.start();
-    pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
+    pair.both_active();
     pair.never_two(from);
 }
 
 #[test]
 fn where_nobody_answers_or_something_is_wrong_a_restart_is_refused_and_nothing_happens() {
-    let mut pair = fast_pair("");
+    let mut pair = pair("on", HARESOURCES).with_times(120, 120);
     pair.up();
     let from = Instant::now();
     let said = pair.alpha.systole(&["restart", "--within", "61"]);

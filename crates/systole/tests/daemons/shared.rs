@@ -1,10 +1,10 @@
 //! Two addresses, at home on different machines, with one web server behind both: what one group lets go is not taken from the
 //! other. Not here: the order of starts and stops (hands, executor/tests/common.rs).
-use crate::pair::{ADDRESS, Member, Pair, kill, pair, signal};
+use crate::pair::{ADDRESS, Member, Pair, kill, patient_pair, signal};
 use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_lab::Prober;
+use systole_lab::{Prober, Side};
 
 const OTHER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
 /// The second line calls the same server by another word.
@@ -12,7 +12,7 @@ const LINES: [&str; 2] =
     ["alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n", "beta IPaddr2::192.168.1.237/24/eth0:1 apache\n"];
 
 fn shops() -> (Pair, Prober) {
-    let mut pair = pair("on", &LINES.concat());
+    let mut pair = patient_pair("on", &LINES.concat());
     pair.up();
     let other = pair.client.probe_every(OTHER, Duration::from_millis(20)).unwrap();
     serves(&pair, &other, "beta");
@@ -35,15 +35,13 @@ fn the_way_home_of_one_address_leaves_the_server_of_the_other_alone() {
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
     pair.settled("beta");
-    let (server, from) = (pair.beta.apache(), Instant::now());
+    let server = pair.beta.apache_main();
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
     pair.settled("alpha");
     serves(&pair, &other, "beta");
-    assert_eq!(pair.beta.apache(), server, "nobody has touched it\n{}", pair.logs());
+    assert_eq!(pair.beta.apache_main(), server, "nobody has touched it\n{}", pair.logs());
     assert!(!pair.beta.said().contains("failed here"), "{}", pair.logs());
-    let gap = other.look(|seen| seen.longest_gap(from, Instant::now()));
-    println!("one address went home, the other one stayed: longest gap there {:?}", gap.length);
     // When the last of them leaves, it ends.
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
@@ -57,13 +55,13 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
     pair.settled("beta");
     let before = pair.beta.apache();
-    signal(&before, Signal::KILL);
+    assert!(signal(&before, Signal::KILL));
     pair.wait("both to run again", |pair| {
         let again = pair.beta.said().matches("restart 1 of 3").count() >= 2;
         Ok(again && states(&pair.beta) == ["running", "running"])
     });
-    let server = pair.beta.apache();
-    assert!(server.iter().all(|pid| !before.contains(pid)), "{before:?} {server:?}");
+    let server = pair.beta.apache_main();
+    assert!(!before.contains(&server), "{before:?} {server:?}");
     let said = pair.beta.said();
     let starts = said.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
     assert_eq!(starts, 2, "at first and once more\n{}", pair.logs());
@@ -76,12 +74,9 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
         Ok(!now.is_empty() && now != hands && states(&pair.beta) == ["running", "running"])
     });
     pair.write("haresources", LINES[1], 0o644);
-    // Without a unit the next daemon is for the user to start.
-    pair.wait("alpha to read them", |pair| Ok(pair.alpha.systole(&["reload"]).code() == Some(0)));
-    pair.alpha.start();
-    pair.wait("beta to read them", |pair| Ok(pair.beta.systole(&["reload"]).code() == Some(0)));
-    pair.beta.start();
+    pair.reload(Side::Alpha);
+    pair.reload(Side::Beta);
     pair.wait("the first address to go", |pair| Ok(pair.holders.now()?.is_empty()));
     serves(&pair, &other, "beta");
-    assert_eq!(pair.beta.apache(), server, "{ADDRESS} has taken nothing with it\n{}", pair.logs());
+    assert_eq!(pair.beta.apache_main(), server, "{ADDRESS} has taken nothing with it\n{}", pair.logs());
 }

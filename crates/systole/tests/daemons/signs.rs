@@ -1,38 +1,31 @@
 //! What a machine says by itself when its daemon is gone: on networks that are all unicast its kernel refuses our beats.
-//! Not here: the same in virtual time (crates/core, signs; the simulator).
-use crate::pair::{HARESOURCES, kill, pair_over, signal, write};
+//! Not here: the failover after the verdict, for which a node must have had carrier for a deadtime
+//! (scenarios/reset-and-no-daemon-for-a-while).
+use crate::pair::{HARESOURCES, kill, pair_over, signal};
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+/// Four times the silence after which a closed port counts.
+const ENOUGH: Duration = Duration::from_millis(1500);
 
 #[test]
 fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
-    let mut pair = pair_over("ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n", "off", HARESOURCES);
-    for member in [&pair.alpha, &pair.beta] {
-        let text = std::fs::read_to_string(member.node.disk("/etc/ha.d/ha.cf")).unwrap();
-        let slow = text.replace("deadtime 2", "deadtime 20").replace("initdead 4", "initdead 40");
-        write(&member.node, "ha.cf", &slow, 0o644);
-    }
+    // Neither deadtime nor the expiry of the address comes in time for the test.
+    let media = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
+    let mut pair = pair_over(media, "off", HARESOURCES).with_times(120, 120);
     pair.up();
-    // A node that has had carrier for less than deadtime may be the isolated one, and takes nothing because of silence.
-    std::thread::sleep(Duration::from_secs(20));
     // First heart alone, then hands too, then the address: what a reset leaves is a machine without any of them.
-    let from = Instant::now();
-    for pid in pair.alpha.hands() {
-        assert!(signal(&[pid], Signal::STOP));
-    }
+    let hands = pair.alpha.hands();
+    assert!(signal(&hands, Signal::STOP));
     pair.alpha.daemon().signal(Signal::KILL).unwrap();
-    std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(pair.beta.sees("alpha"), "active", "hands is there and may still release\n{}", pair.logs());
-    for pid in pair.alpha.hands() {
-        kill(pid);
-    }
-    std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(pair.beta.sees("alpha"), "active", "its address answers\n{}", pair.logs());
-    let gone = pair.alpha.node.sh("ip address delete 192.168.1.236/24 dev eth0").unwrap();
-    assert_eq!(gone.code(), Some(0), "{}", gone.err);
-    pair.page("beta", from);
-    assert!(from.elapsed() < Duration::from_secs(15), "{:?}, deadtime is 20 s", from.elapsed());
+    pair.wait_for_silence(ENOUGH);
+    let alpha = || pair.beta.live_status().node("alpha");
+    assert_eq!(alpha().state, "active", "hands is there and may still release\n{}", pair.logs());
+    hands.into_iter().for_each(kill);
+    pair.wait_for_silence(Duration::from_millis(alpha().last_beat_ms.unwrap()) + ENOUGH);
+    assert_eq!(alpha().state, "active", "its address answers\n{}", pair.logs());
+    pair.alpha.sh("ip address delete 192.168.1.236/24 dev eth0");
+    pair.wait("beta to declare alpha dead", |_| Ok(alpha().state == "dead"));
     let status = pair.beta.shown().to_string();
     assert!(status.contains("no-daemon") && status.contains("no systoled runs there"), "{status}");
-    pair.never_two(from);
 }

@@ -58,23 +58,24 @@ pub fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_stops_of_the_daemons_make_no_second_master_and_lose_no_service() {
-    let _quiet = Turn::quiet();
+    let _turn = Turn::take();
     // One of the owner, long enough for a takeover, one of the standby, one of both; none of half a minute.
-    many::stops(many::Order { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME });
+    many::stops(many::Order { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME }, &|_, _| Ok(()));
 }
 
 #[test]
-#[ignore = "half an hour; make stalls"]
+#[ignore = "make stalls"]
 fn a_thousand_random_stops() {
     let _alone = Turn::alone();
     let small = |name: &str, default: u64| u32::try_from(number(name, default)).unwrap();
-    many::stops(many::Order {
+    let order = many::Order {
         seed: number("STALLS_SEED", std::process::id().into()),
         first: small("STALLS_FIRST", 1),
         count: small("STALLS", 1000),
         pairs: small("STALLS_PAIRS", 8),
         deadtime: Duration::from_secs(number("STALLS_DEADTIME", DEADTIME.as_secs())),
-    });
+    };
+    many::stops(order, &|plan, seen| seen.check_limits(plan, order.deadtime));
 }
 
 /// Both nodes have said, started and opened everything they will after so much of a long run.
@@ -133,21 +134,22 @@ fn starved_cores_move_nothing() {
 }
 
 #[test]
-#[ignore = "ten minutes; make stalls"]
+#[ignore = "make stalls"]
 fn starved_cores_move_nothing_for_ten_minutes() {
     let _alone = Turn::alone();
     starved_for(pair("on", HARESOURCES), Duration::from_secs(number("STARVED", 600)));
 }
 
 #[test]
-#[ignore = "an hour; make stalls"]
+#[ignore = "make stalls"]
 fn starved_cores_move_nothing_for_an_hour_at_the_fast_profile() {
     let _alone = Turn::alone();
     starved_for(fast(), Duration::from_secs(number("STARVED_FAST", 3600)));
 }
 
+/// Takes more than a minute: links must have been up for so long.
 #[test]
-#[ignore = "more than a minute: links must have been up for so long; make stalls"]
+#[ignore = "make stalls"]
 fn a_power_cut_is_answered_before_deadtime_when_a_week_was_quiet() {
     let mut pair = known(pair("off", HARESOURCES), DEADTIME);
     pair.up();

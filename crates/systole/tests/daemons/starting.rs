@@ -9,10 +9,9 @@ const ELSEWHERE: &str = "[Service]\nExecStart=\nExecStart=/usr/sbin/systoled --l
 /// The machine comes up with the node enabled.
 const ENABLED: &str = "[Unit]\nWants=systoled.service\n";
 
-/// Long enough for a planned restart on a busy machine.
-fn patient() -> String {
-    HA_CF.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8")
-}
+/// The address lasts long enough for a planned restart on a busy machine.
+const PATIENT: &str = "keepalive 200ms\nwarntime 6\ndeadtime 12\ninitdead 12\nbcast eth0\nauto_failback on\n\
+                       logfile /var/log/ha-log\nnode throwaway other\n";
 
 fn write(systemd: &Throwaway, path: &str, text: &str, mode: &str) {
     std::fs::create_dir_all(systemd.path(path).parent().unwrap()).unwrap();
@@ -34,7 +33,7 @@ fn a_boot_passes_over_a_node_without_files_and_whoever_starts_it_hears_that_ther
     becomes(&systemd, "systoled", "ActiveState", "inactive");
     assert_eq!((unit("Result").as_str(), unit("NRestarts").as_str()), ("success", "0"), "{}", said(&systemd));
     assert!(said(&systemd).contains("/etc/ha.d holds none of"), "{}", said(&systemd));
-    let up = || !["initializing", "starting"].contains(&shown(&systemd, "systemctl is-system-running").1.trim());
+    let up = || ["running", "degraded"].contains(&shown(&systemd, "systemctl is-system-running").1.trim());
     assert!(throwaway::soon(up), "{}", shown(&systemd, "systemctl list-jobs").1);
 
     assert!(!run(&systemd, "systemctl start systoled").status.success());
@@ -44,9 +43,8 @@ fn a_boot_passes_over_a_node_without_files_and_whoever_starts_it_hears_that_ther
 
 #[test]
 fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it() {
-    let ha_cf = patient();
     let files = [
-        ("/srv/ha/ha.cf", ha_cf.as_str()),
+        ("/srv/ha/ha.cf", PATIENT),
         ("/srv/ha/haresources", HARESOURCES),
         ("/srv/ha/authkeys", AUTHKEYS),
         ("/etc/systemd/system/systoled.service.d/override.conf", ELSEWHERE),
@@ -87,12 +85,11 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
 
 #[test]
 fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_they_are_mended() {
-    let ha_cf = patient();
-    let systemd = boot_beside(&ha_cf, HARESOURCES, &[]);
+    let systemd = boot_beside(PATIENT, HARESOURCES, &[]);
     let unit = |name: &str| property(&systemd, "systoled", name);
     good(&systemd, "chmod 600 /etc/ha.d/authkeys");
     good(&systemd, "systemctl start systoled");
-    let typing_error = ha_cf.replace("deadtime 8", "deadtime soon");
+    let typing_error = PATIENT.replace("deadtime 12", "deadtime soon");
     let in_status = |word: &str| shown(&systemd, "systole status").1.contains(word);
     for (name, text, mode, cause) in [
         ("authkeys", AUTHKEYS, "644", "authkeys can be read by others"),
@@ -112,15 +109,19 @@ fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_
         good(&systemd, "systemctl start systoled");
         assert_eq!(unit("ActiveState"), "active", "{cause}\n{}", said(&systemd));
         assert!(throwaway::soon(|| in_status(cause)), "{cause}\n{}", shown(&systemd, "systole status").1);
-        let told = said(&systemd).lines().filter(|l| l.contains("accepted last") && l.contains(cause)).count();
-        assert_eq!(told, 2, "on stderr and in the log: {cause}\n{}", said(&systemd));
+        let told = || said(&systemd).lines().filter(|l| l.contains("accepted last") && l.contains(cause)).count();
+        assert!(throwaway::soon(|| told() == 2), "on stderr and in the log: {cause}\n{}", said(&systemd));
         let (code, why) = shown(&systemd, "systole reload");
         assert!(code == Some(1) && why.contains("the files have errors"), "{why}");
         write(&systemd, &file, &good_one, if name == "authkeys" { "600" } else { "644" });
     }
     becomes(&systemd, "haproxy", "ActiveState", "active");
     good(&systemd, "systole reload");
-    assert!(throwaway::soon(|| !in_status("accepted last")), "{}", shown(&systemd, "systole status").1);
+    let repaired = || {
+        let (code, text) = shown(&systemd, "systole status");
+        matches!(code, Some(0 | 1)) && !text.contains("accepted last")
+    };
+    assert!(throwaway::soon(repaired), "{}", shown(&systemd, "systole status").1);
 
     // One is gone, and nobody types anything: a killed daemon comes back.
     good(&systemd, "rm /etc/ha.d/haresources");

@@ -1,32 +1,39 @@
 //! The real daemon on a state directory that is full, read-only, removed, set back, damaged (faults D1, D2, D3, D6).
 //! Not here: every crash point of every write (crates/systole/src/state/tests.rs). A disk that answers with EIO is there
 //! too: the kernel gives none without a device that fails.
-use crate::pair::{HARESOURCES, Member, pair};
-use std::time::Instant;
+use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
+use std::time::{Duration, Instant};
 
 const STATE: &str = "/var/lib/heartbeat";
 const FILES: [&str; 4] = ["hb_generation", "hb_uuid", "life", "peers"];
+
+/// Its daemons look at their state directory each second.
+fn pair() -> Pair {
+    let mut pair = patient_pair("off", HARESOURCES);
+    pair.set_timer("state-check", Duration::from_secs(1));
+    pair
+}
 
 /// As the machine sees it; empty when it is not there.
 fn content(member: &Member, name: &str) -> String {
     member.sh(&format!("cat {STATE}/{name} 2>/dev/null | base64; true"))
 }
 
+/// Zero while there is none.
 fn generation(member: &Member) -> u64 {
     member.sh(&format!("cat {STATE}/hb_generation 2>/dev/null; true")).trim().parse().unwrap_or(0)
 }
 
 #[test]
 fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair();
     pair.alpha
         .sh(&format!("mkdir -p {STATE}; mount -t tmpfs -o size=4k none {STATE}; cat /dev/zero >{STATE}/fill || true"));
     pair.beta.sh(&format!("mkdir -p {STATE}; mount -t tmpfs none {STATE}; mount -o remount,ro {STATE}"));
     pair.up();
     let from = Instant::now();
     for (member, why) in [(&pair.alpha, "No space left on device"), (&pair.beta, "Read-only file system")] {
-        let said = member.said();
-        assert!(said.contains(&format!("cannot write to {STATE}: hb_generation: {why}")), "{said}");
+        pair.wait_for_log(member, &format!("cannot write to {STATE}: hb_generation: {why}"));
         pair.wait("a word in the status", |_| {
             let status = member.systole(&["status"]);
             let told = status.out.lines().filter(|line| line.contains(why) && line.contains("ree or mend")).count();
@@ -45,17 +52,19 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
         Ok(whole(&pair.alpha) && whole(&pair.beta))
     });
     for member in [&pair.alpha, &pair.beta] {
-        assert_eq!(member.sh(&format!("ls -A {STATE} | grep -c -e new -e damaged; true")).trim(), "0");
+        pair.wait("no temporary or damaged file", |_| {
+            let names = member.sh(&format!("ls -A {STATE}"));
+            Ok(!names.contains("new") && !names.contains("damaged"))
+        });
+        pair.wait_until_healthy(member);
     }
-    for member in [&pair.alpha, &pair.beta] {
-        pair.wait("a status that is well", |_| Ok(member.systole(&["status"]).code() == Some(0)));
-    }
-    pair.undisturbed("beta", Instant::now());
+    pair.settled("beta");
+    assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
 }
 
 #[test]
 fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair();
     pair.up();
     let from = Instant::now();
     let (uuid, first) = (content(&pair.alpha, "hb_uuid"), generation(&pair.alpha));
@@ -73,29 +82,30 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     // And a restart right after the removal: the clock makes it grow, the identity is a new one.
     pair.beta.stop();
     let last = generation(&pair.beta);
+    assert!(last > 0, "{}", pair.logs());
     pair.beta.sh(&format!("rm -rf {STATE}"));
     pair.beta.start();
     pair.both_active();
-    assert!(generation(&pair.beta) > last, "{}", pair.logs());
+    pair.wait("a higher generation", |pair| Ok(generation(&pair.beta) > last));
     pair.undisturbed("alpha", from);
 }
 
 #[test]
 fn garbage_in_every_file_is_set_aside_and_the_node_is_back() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = pair();
     pair.up();
     let from = Instant::now();
     pair.beta.stop();
     let last = generation(&pair.beta);
+    assert!(last > 0, "{}", pair.logs());
     pair.beta.sh(&format!("cd {STATE} && for f in {}; do printf garbage >$f; done", FILES.join(" ")));
     pair.beta.start();
     pair.both_active();
-    let said = pair.beta.said();
     for name in FILES {
-        assert!(said.contains(&format!("{STATE}/{name} is damaged (")), "{name}: {said}");
+        pair.wait_for_log(&pair.beta, &format!("{STATE}/{name} is damaged ("));
         assert_eq!(pair.beta.sh(&format!("cat {STATE}/{name}.damaged")), "garbage");
     }
-    assert!(generation(&pair.beta) > last, "{}", pair.logs());
+    pair.wait("a higher generation", |pair| Ok(generation(&pair.beta) > last));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }

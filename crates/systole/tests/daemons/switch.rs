@@ -1,13 +1,15 @@
 //! A switch that loses frames and shows its lights all the same, while the null-modem lives: the service is where clients reach it,
 //! and nothing moves for a fault that no move would mend.
 //! Not here: who is asked for that (hands, network/neighbours), the same in virtual time (scenarios/switch-*).
-use crate::pair::{DEADTIME, HARESOURCES, Pair, pair};
-use std::time::{Duration, Instant};
+use crate::pair::{HARESOURCES, Member, Pair, pair};
+use serde_json::json;
+use std::time::Instant;
 use systole_lab::Client;
 
 /// A running pair, the browser, and a router that both ask; the browser is the third voice beside it.
 fn with_router() -> (Pair, Client) {
-    let mut pair = pair("off", HARESOURCES);
+    // A move that waited for deadtime would come too late for the test.
+    let mut pair = pair("off", HARESOURCES).with_times(120, 120);
     let router = pair.lab.client("192.168.1.254/24").unwrap();
     for member in pair.both_mut() {
         member.node.routed_by("192.168.1.254").unwrap();
@@ -16,25 +18,28 @@ fn with_router() -> (Pair, Client) {
     (pair, router)
 }
 
-/// For three times as long as any decision takes alpha goes on, as far as the fault lets it.
-fn nothing_moves(pair: &Pair, what: &str) {
-    let from = Instant::now();
-    pair.wait(&format!("time for a wrong move: {what}"), |_| Ok(from.elapsed() > 3 * DEADTIME));
-    assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{what}\n{}", pair.logs());
-    pair.never_two(from);
+/// Waits until both nodes know which of them the neighbours answer: that is all that a move is decided by.
+fn compared(pair: &Pair, alpha: bool, beta: bool) {
+    let answered =
+        |member: &Member, peer: usize| crate::asked::status(&member.node)["nodes"][peer]["apart"]["answered"].take();
+    pair.wait(&format!("both to know who is answered: alpha {alpha}, beta {beta}"), |pair| {
+        Ok(answered(&pair.alpha, 1) == json!([alpha, beta]) && answered(&pair.beta, 0) == json!([beta, alpha]))
+    });
+}
+
+/// Five heartbeats take twice as long as a difference at the router has to last.
+fn five_heartbeats(pair: &Pair, link: &str) {
+    (0..5).for_each(|_| pair.wait_for_heartbeat(link));
 }
 
 /// The service follows the clients, once, and stays there when the switch is mended.
 fn moves_once(pair: &Pair, from: Instant, mend: impl FnOnce(&Pair)) {
-    pair.page("beta", from);
-    let dark = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
-    println!("silent switch to page: {dark:?}");
-    assert!(dark < DEADTIME + Duration::from_secs(2), "{dark:?}\n{}", pair.logs());
     pair.settled("beta");
+    pair.wait_for_log(&pair.beta, "released by alpha, which no neighbour on its network answers");
     mend(pair);
-    let mended = Instant::now();
-    pair.wait("time for a wrong move", |_| Ok(mended.elapsed() > 3 * DEADTIME));
+    five_heartbeats(pair, "eth0");
     pair.settled("beta");
+    assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
     pair.never_two(from);
 }
 
@@ -58,21 +63,23 @@ fn one_that_loses_only_what_the_owner_says_does_the_same() {
 #[test]
 fn nothing_moves_where_no_move_would_help() {
     let (pair, router) = with_router();
-    pair.beta.node.silence(true).unwrap();
-    nothing_moves(&pair, "the switch is silent behind the standby");
-    pair.alpha.node.silence(true).unwrap();
-    nothing_moves(&pair, "the switch is silent behind both");
-    for member in [&pair.alpha, &pair.beta] {
-        member.node.silence(false).unwrap();
-    }
-    pair.settled("alpha");
     let from = Instant::now();
-    router.silence(true).unwrap();
-    nothing_moves(&pair, "the router is silent");
-    router.silence(false).unwrap();
-    pair.client.silence(true).unwrap();
-    nothing_moves(&pair, "the browser is silent");
-    pair.client.silence(false).unwrap();
+    pair.beta.node.silence(true).unwrap();
+    compared(&pair, true, false);
+    five_heartbeats(&pair, "/dev/ttyS0");
+    pair.alpha.node.silence(true).unwrap();
+    compared(&pair, false, false);
+    five_heartbeats(&pair, "/dev/ttyS0");
+    // Alpha first, and beta only when alpha is answered again: otherwise beta would be ahead for a moment.
+    pair.alpha.node.silence(false).unwrap();
+    compared(&pair, true, false);
+    pair.beta.node.silence(false).unwrap();
+    pair.settled("alpha");
+    for host in [&router, &pair.client] {
+        host.silence(true).unwrap();
+        five_heartbeats(&pair, "eth0");
+        host.silence(false).unwrap();
+    }
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }

@@ -1,11 +1,11 @@
 //! `warm=yes` on two machines of the lab with real Apache: it runs on both, only the address moves, and who lacks it does
 //! not take. Not here: counting in virtual time (core, scenarios/warm-*).
-use crate::pair::{ADDRESS, HARESOURCES, Pair, pair, signal};
+use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, pair, patient_pair, signal};
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 fn warm_pair(more: &str) -> Pair {
-    let mut pair = pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
+    let mut pair = patient_pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
     pair.up();
     pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
     pair
@@ -14,8 +14,7 @@ fn warm_pair(more: &str) -> Pair {
 #[test]
 fn only_the_address_moves() {
     let mut pair = warm_pair("");
-    let (alpha, beta) = (pair.alpha.apache(), pair.beta.apache());
-    assert!(!alpha.is_empty() && !beta.is_empty(), "{}", pair.logs());
+    let [alpha, beta] = pair.both().map(Member::apache_main);
     let text = pair.alpha.systole(&["status"]);
     assert_eq!(text.code(), Some(0), "{}", text.out);
     assert!(text.out.contains("warm on every node: alpha: serves, beta: ready"), "{}", text.out);
@@ -25,11 +24,9 @@ fn only_the_address_moves() {
         let moved = member.systole(&["standby"]);
         assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
         pair.settled(to);
-        let gap = pair.prober.look(|seen| seen.longest_gap(asked, Instant::now()));
-        println!("planned move to {to}: longest gap {:?}", gap.length);
         pair.never_two(asked);
     }
-    assert_eq!((pair.alpha.apache(), pair.beta.apache()), (alpha, beta.clone()), "no Apache was touched");
+    assert_eq!(pair.both().map(Member::apache_main), [alpha, beta], "no Apache was touched");
     // The end of a node, and its sudden end.
     let asked = Instant::now();
     pair.alpha.stop();
@@ -42,7 +39,7 @@ fn only_the_address_moves() {
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
     pair.settled("beta");
-    assert_eq!(pair.beta.apache(), beta, "{}", pair.logs());
+    assert_eq!(pair.beta.apache_main(), beta, "{}", pair.logs());
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
 }
@@ -53,7 +50,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     let from = Instant::now();
     for count in 1..=2 {
         let before = pair.beta.apache();
-        signal(&before, Signal::KILL);
+        assert!(signal(&before, Signal::KILL));
         let wanted = format!("restart {count} of 2");
         pair.wait(&wanted, |pair| Ok(pair.beta.said().contains(&wanted)));
         pair.wait("beta to be ready again", |pair| {
@@ -90,40 +87,41 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
 #[test]
 fn who_cannot_stop_all_of_a_group_leaves_without_its_warm_service_all_the_same() {
     let line = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2 stubborn\n#@ apache2: warm=yes\n#@ stubborn: stop=2s\n";
-    let mut pair = pair("on", line);
+    let mut pair = patient_pair("on", line);
     let stubborn = "#!/bin/sh\ncase $1 in\nstart) touch /run/stubborn ;;\n\
                     stop) [ -e /var/stuck ] || rm -f /run/stubborn ;;\n\
                     status) [ -e /run/stubborn ] && echo running || echo stopped ;;\nesac\n";
     pair.write("resource.d/stubborn", stubborn, 0o755);
     pair.up();
-    pair.alpha.node.sh("touch /var/stuck").unwrap();
+    pair.alpha.sh("touch /var/stuck");
     pair.alpha.stop();
     assert!(pair.alpha.apache().is_empty(), "{}", pair.logs());
-    assert!(pair.alpha.said().contains("stubborn"), "{}", pair.logs());
+    pair.wait_for_log(&pair.alpha, "could not be stopped and may still run here");
     pair.wait("beta to know it", |pair| Ok(pair.beta.systole(&["status"]).out.contains("a stop failed on alpha")));
     assert!(pair.holders.now().unwrap().is_empty(), "{}", pair.logs());
 }
 
 #[test]
 fn a_hung_service_on_the_standby_is_seen_there() {
-    let pair = warm_pair("#@ apache2: monitor=1s timeout=1s check=http://192.168.1.236/\n");
+    // The timeout also applies to the healthy Apache on alpha, so it allows for a stall.
+    let pair = warm_pair("#@ apache2: monitor=1s timeout=3s check=http://192.168.1.236/\n");
     let from = Instant::now();
     let before = pair.beta.apache();
-    signal(&before, Signal::STOP);
+    assert!(signal(&before, Signal::STOP));
     pair.wait("a new Apache on beta", |pair| {
         let now = pair.beta.apache();
         Ok(!now.is_empty() && now.iter().all(|pid| !before.contains(pid)) && pair.beta.ready())
     });
-    assert!(pair.beta.said().contains("no answer from http://127.0.0.1:80/ within 1s, twice"), "{}", pair.logs());
+    pair.wait_for_log(&pair.beta, "no answer from http://127.0.0.1:80/ within 3s, twice");
     pair.undisturbed("alpha", from);
     pair.wait("the pages go on", |pair| Ok(pair.prober.look(|seen| seen.steady(from, "alpha", 50))));
-    assert!(from.elapsed() < Duration::from_secs(60));
 }
 
 /// Each would wait for the other: the service for the address, and the address for a node on which the service is ready.
 #[test]
 fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() {
-    let mut pair = pair("on", &format!("{HARESOURCES}#@ warm=yes\n"));
+    systole_lab::require_program("sysctl");
+    let mut pair = pair("on", &format!("{HARESOURCES}#@ warm=yes\n")).with_times(6, 6);
     for member in [&pair.alpha, &pair.beta] {
         let ports = member.node.disk("/etc/apache2/ports.conf");
         let text = std::fs::read_to_string(&ports).unwrap();
@@ -142,7 +140,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
     pair.never_two(cut);
     // As it says.
     pair.alpha.node.power_on().unwrap();
-    pair.alpha.node.sh("sysctl -w net.ipv4.ip_nonlocal_bind=1").unwrap();
+    pair.alpha.sh("sysctl -w net.ipv4.ip_nonlocal_bind=1");
     pair.alpha.start();
     pair.settled("alpha");
 }

@@ -1,14 +1,21 @@
 //! Beats that are filtered while everything else passes, on two machines of the lab: the wire is asked, and nobody takes
 //! what still answers. Not here: the same in virtual time (scenarios/filtered-*).
-use crate::pair::{DEADTIME, HARESOURCES, Member, Pair, pair, signal};
+use crate::pair::{HARESOURCES, Member, Pair, pair};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
+use systole_lab::status::Group;
 
 /// Everything of the port of the beats is eaten, as by a wrong rule; pages and neighbours pass.
 const FILTER: &str = "nft 'add table ip wrong; add chain ip wrong in { type filter hook input priority 0; }; \
                       add rule ip wrong in udp dport 694 drop'";
 
+/// The address has to outlast a stall: the peer would take it as soon as it expired.
+fn filtered_pair(auto_failback: &str) -> Pair {
+    pair(auto_failback, HARESOURCES).with_times(7, 60)
+}
+
 pub fn filter(pair: &Pair) {
+    systole_lab::require_program("nft");
     pair.cable.cut();
     for member in [&pair.alpha, &pair.beta] {
         let done = member.node.sh(FILTER).unwrap();
@@ -23,45 +30,38 @@ fn mend(pair: &Pair) {
     }
 }
 
-/// All beats are filtered for `span`: no second master, and `status` says why.
-fn filtered_for(span: Duration) {
-    filtered_on(pair("on", HARESOURCES), span);
-}
-
-fn filtered_on(mut pair: Pair, span: Duration) {
+/// All beats are filtered: no second master, and `status` says why. `meanwhile` runs when the standby has decided to wait.
+fn filtered_on(mut pair: Pair, meanwhile: impl FnOnce(&Pair)) {
     pair.up();
     let from = Instant::now();
     filter(&pair);
-    pair.wait("both to miss each other", |pair| {
-        Ok(pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead")
-    });
+    pair.both_dead();
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("peer daemon silent, service alive")));
-    assert!(pair.beta.why().contains("192.168.1.236"), "{}", pair.beta.why());
+    pair.wait_for_reason(&pair.beta, "192.168.1.236");
     let troubles = pair.beta.shown()["troubles"].to_string();
     assert!(troubles.contains("another machine answers for 192.168.1.236"), "{troubles}");
     assert!(!troubles.contains("nowhere"), "{troubles}");
-    while from.elapsed() < span {
-        pair.settled("alpha");
-        assert_eq!(pair.beta.apache(), Vec::<u32>::new(), "{}", pair.logs());
-    }
+    meanwhile(&pair);
+    pair.wait_for_renewal(&pair.alpha);
+    pair.settled("alpha");
+    assert_eq!(pair.beta.apache(), Vec::<u32>::new(), "{}", pair.logs());
     let refused = pair.beta.systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1), "{}", refused.out);
     assert!(format!("{}{}", refused.out, refused.err).contains("service alive"), "{}{}", refused.out, refused.err);
     mend(&pair);
-    pair.wait("both to see each other", |pair| {
-        Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active")
-    });
+    pair.both_active();
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }
 
 #[test]
 fn filtered_beats_make_no_second_master() {
-    filtered_for(6 * DEADTIME);
+    filtered_on(filtered_pair("on"), |_| ());
 }
 
 /// As bridges do that answer for their neighbours, and ports that pass only what names their own address.
 fn drop_unnamed_questions(pair: &Pair) {
+    systole_lab::require_program("nft");
     let rules = "add table bridge port; add chain bridge port in { type filter hook forward priority 0; }; \
                  add rule bridge port in arp saddr ip 0.0.0.0 drop";
     pair.lab.on_switch(&["nft", rules]).unwrap().ok("a rule of the switch").unwrap();
@@ -69,14 +69,14 @@ fn drop_unnamed_questions(pair: &Pair) {
 
 #[test]
 fn a_switch_that_drops_questions_without_a_sender_makes_no_second_master_either() {
-    let pair = pair("on", HARESOURCES);
+    let pair = filtered_pair("on");
     drop_unnamed_questions(&pair);
-    filtered_on(pair, 3 * DEADTIME);
+    filtered_on(pair, |_| ());
 }
 
 /// The last numbers of the service addresses that a machine has.
 fn held(member: &Member) -> BTreeSet<u8> {
-    let told = member.node.sh("ip -o -4 addr show dev eth0").unwrap().out;
+    let told = member.sh("ip -o -4 addr show dev eth0");
     let numbers = told.lines().filter_map(|line| line.split_once("inet 192.168.1.")?.1.split('/').next()?.parse().ok());
     numbers.filter(|number| *number > 200).collect()
 }
@@ -87,28 +87,31 @@ fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
     let wanted: BTreeSet<u8> = (201..213).collect();
     let homes = ["alpha", "beta"].into_iter().cycle();
     let lines = wanted.iter().zip(homes).map(|(number, home)| format!("{home} IPaddr2::192.168.1.{number}/24/eth0\n"));
-    let mut pair = pair("off", &lines.collect::<String>());
+    let mut pair = pair("off", &lines.collect::<String>()).with_times(7, 7);
     drop_unnamed_questions(&pair);
     filter(&pair);
     pair.alpha.start();
     pair.beta.start();
     pair.wait("all addresses", |pair| Ok(held(&pair.alpha).union(&held(&pair.beta)).eq(&wanted)));
-    let from = Instant::now();
-    while from.elapsed() < DEADTIME {
-        let both = held(&pair.alpha).intersection(&held(&pair.beta)).count();
-        assert_eq!(both, 0, "{}", pair.logs());
-    }
+    pair.wait("both nodes to decide on each group", |pair| {
+        let decided = |group: &Group| group.here == "running" || group.why.contains("address alive");
+        Ok(pair.both().iter().all(|member| member.live_status().groups.iter().all(decided)))
+    });
+    assert!(held(&pair.alpha).is_disjoint(&held(&pair.beta)), "{}", pair.logs());
+    pair.wait("one start of each group", |pair| {
+        Ok(pair.logs().matches("Acquiring resource group").count() == wanted.len())
+    });
 }
 
 #[test]
-#[ignore = "five minutes of nothing; run by hand"]
+#[ignore = "make stalls"]
 fn filtered_beats_make_no_second_master_for_five_minutes() {
-    filtered_for(Duration::from_secs(300));
+    filtered_on(pair("on", HARESOURCES), |pair| pair.idle(Duration::from_secs(300)).unwrap());
 }
 
 #[test]
 fn what_falls_silent_while_beats_are_filtered_is_taken_at_once() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = filtered_pair("off");
     pair.up();
     filter(&pair);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
@@ -120,14 +123,12 @@ fn what_falls_silent_while_beats_are_filtered_is_taken_at_once() {
 
 #[test]
 fn killed_daemons_lose_their_address_behind_a_filter_too() {
-    let mut pair = pair("off", HARESOURCES);
+    let mut pair = filtered_pair("off");
     pair.up();
     let from = Instant::now();
     filter(&pair);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
-    let hands = pair.alpha.hands();
-    pair.alpha.daemon().signal(rustix::process::Signal::KILL).unwrap();
-    signal(&hands, rustix::process::Signal::KILL);
+    pair.alpha.kill_daemon();
     pair.page("beta", from);
     pair.settled("beta");
     pair.never_two(from);
@@ -135,8 +136,7 @@ fn killed_daemons_lose_their_address_behind_a_filter_too() {
 
 #[test]
 fn probe_off_takes_what_still_answers() {
-    let mut pair = pair("off", HARESOURCES);
-    pair.edit(|text| format!("{text}#@ probe off\n"));
+    let mut pair = pair("off", HARESOURCES).with_line("#@ probe off");
     pair.up();
     filter(&pair);
     pair.wait("two holders, as the files ask for", |pair| Ok(pair.holders.now()?.len() == 2));

@@ -48,12 +48,15 @@ struct Kind {
     rest: Duration,
 }
 
+/// A further check of each stop's figures.
+type Check<'a> = &'a (dyn Fn(&Plan, &Seen) -> anyhow::Result<()> + Sync);
+
 /// Makes them all; fails with the numbers of those that went wrong.
-pub fn stops(order: Order) {
+pub fn stops(order: Order, check: Check<'_>) {
     println!("{order:?}");
     let (tally, begin) = (Mutex::new(Tally::default()), Instant::now());
     std::thread::scope(|scope| {
-        let work = || works(&order, &tally, begin);
+        let work = || works(&order, check, &tally, begin);
         let workers: Vec<_> = (0..order.pairs).map(|_| scope.spawn(work)).collect();
         scope.spawn(|| lateness(&tally));
         let ends: Vec<_> = workers.into_iter().map(std::thread::ScopedJoinHandle::join).collect();
@@ -66,12 +69,15 @@ pub fn stops(order: Order) {
 }
 
 /// One pair after another: a new one after each failure.
-fn works(order: &Order, tally: &Mutex<Tally>, begin: Instant) {
+fn works(order: &Order, check: Check<'_>, tally: &Mutex<Tally>, begin: Instant) {
     let mut pair: Option<Pair> = None;
     while let Some(number) = next(order, tally) {
         let plan = Plan::roll(&mut Dice::new(order.seed, number));
         let result = catch_unwind(AssertUnwindSafe(|| {
-            stop(pair.get_or_insert_with(|| fresh(order.deadtime)), &plan, order.deadtime)
+            let pair = pair.get_or_insert_with(|| fresh(order.deadtime));
+            let seen = stop(pair, &plan, order.deadtime);
+            check(&plan, &seen).unwrap_or_else(|error| panic!("{error}\n{}", pair.logs()));
+            seen
         }));
         let mut tally = tally.lock().unwrap();
         tally.done += 1;

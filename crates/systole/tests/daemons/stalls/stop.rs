@@ -25,6 +25,15 @@ pub struct Seen {
     pub rest: Duration,
 }
 
+impl Seen {
+    /// The limits on outages. They hold on a machine that has nothing else to do.
+    pub fn check_limits(&self, plan: &Plan, deadtime: Duration) -> anyhow::Result<()> {
+        anyhow::ensure!(self.ours < deadtime + LEEWAY, "no page for {:?}", self.dark);
+        anyhow::ensure!(self.dark.len() <= plan.0.len(), "lost more than once: {:?}", self.dark);
+        Ok(())
+    }
+}
+
 /// Makes the stop on a pair that rests, and waits until it rests again.
 pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
     let owner = at_rest(pair);
@@ -39,8 +48,8 @@ pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
     }
     let dark = dark(pair, from, until);
     let ours = dark.iter().max().copied().unwrap_or_default().saturating_sub(plan.nobody());
-    assert!(ours < deadtime + LEEWAY, "no page for {dark:?}\n{}", pair.logs());
-    assert!(dark.len() <= plan.0.len(), "lost more than once: {dark:?}\n{}", pair.logs());
+    let moves = pair.moves(&owner, from);
+    assert!(moves.len() <= plan.0.len(), "more moves than stops: {moves:?}\n{}", pair.logs());
     Seen { moved: owner != after, dark, ours, rest: until - done }
 }
 

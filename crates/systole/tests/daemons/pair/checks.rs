@@ -1,0 +1,178 @@
+//! Waits and assertions about a pair that hold however slow the machine is: they look at events and causes, not at the clock.
+//! Not here: building and starting the pair (pair.rs).
+
+use super::{ADDRESS, ASKED, Member, Pair, TIMEOUT, signal};
+use rustix::process::Signal;
+use std::time::{Duration, Instant};
+use systole_lab::{Finished, Status};
+
+/// How long the kernel will keep the service address on a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lifetime {
+    Absent,
+    Seconds(u32),
+    Forever,
+}
+
+impl Pair {
+    /// Waits for a log line. The hands process writes it some time after its effect can be seen.
+    #[track_caller]
+    pub fn wait_for_log(&self, member: &Member, text: &str) {
+        self.wait(&format!("{} to log {text:?}", member.name()), |_| Ok(member.said().contains(text)));
+    }
+
+    /// Waits until the reason for the first group's state on that node contains `text`.
+    #[track_caller]
+    pub fn wait_for_reason(&self, member: &Member, text: &str) {
+        self.wait(&format!("{} to give the reason {text:?}", member.name()), |_| Ok(member.why().contains(text)));
+    }
+
+    /// Waits until `systole status` on that node exits with 0.
+    #[track_caller]
+    pub fn wait_until_healthy(&self, member: &Member) {
+        let mut last = String::new();
+        let healthy = self.until("a healthy status", |_| {
+            let status = member.systole(&["status"]);
+            last.clone_from(&status.out);
+            Ok((status.code() == Some(0)).then_some(()))
+        });
+        healthy.unwrap_or_else(|error| panic!("{last}\n{error:#}"));
+    }
+
+    /// Waits until each node has declared the other dead.
+    #[track_caller]
+    pub fn both_dead(&self) {
+        self.wait("each node to declare the other dead", |pair| {
+            Ok(pair.alpha.sees("beta") == "dead" && pair.beta.sees("alpha") == "dead")
+        });
+    }
+
+    /// Waits until beta has had no heartbeat from alpha for `span`, by its own status.
+    #[track_caller]
+    pub fn wait_for_silence(&self, span: Duration) {
+        self.wait(&format!("{span:?} without a heartbeat from alpha"), |pair| {
+            Ok(pair.beta.status().node("alpha").last_beat_ms.is_some_and(|age| Duration::from_millis(age) >= span))
+        });
+    }
+
+    /// Waits until beta has received another heartbeat from alpha on that link.
+    #[track_caller]
+    pub fn wait_for_heartbeat(&self, link: &str) {
+        let from = Instant::now();
+        self.wait(&format!("a heartbeat from alpha on {link}"), |pair| {
+            let waited = from.elapsed();
+            let age = pair.beta.status().node("alpha").link(link).last_beat_ms;
+            Ok(age.is_some_and(|age| Duration::from_millis(age) < waited))
+        });
+    }
+
+    /// Waits until that node renews the service address, and returns the seconds that are left then.
+    #[track_caller]
+    pub fn wait_for_renewal(&self, member: &Member) -> u32 {
+        let mut before = u32::MAX;
+        let renewed = self.until("a renewal of the address", |_| {
+            let Lifetime::Seconds(left) = member.lifetime() else { return Ok(None) };
+            Ok((left > std::mem::replace(&mut before, left)).then_some(left))
+        });
+        renewed.unwrap()
+    }
+
+    /// Waits until exactly one node holds the address, and returns its name.
+    #[track_caller]
+    pub fn sole_holder(&self) -> String {
+        let holder = self.until("one holder", |pair| Ok(<[String; 1]>::try_from(pair.holders.now()?).ok()));
+        let [holder] = holder.unwrap();
+        holder
+    }
+
+    /// The nodes that the address has moved to since `from`, in order. `active` held it then.
+    pub fn moves(&self, active: &str, from: Instant) -> Vec<String> {
+        let gains = self.holders.changes(from).unwrap().into_iter().filter(|(_, gained)| *gained);
+        let mut holders: Vec<String> = [active.to_owned()].into_iter().chain(gains.map(|(name, _)| name)).collect();
+        holders.dedup();
+        holders.split_off(1)
+    }
+
+    /// Replaces the client by one that waits for slow answers, so that only a refused or broken request fails. Returns the moment
+    /// for [`Pair::uninterrupted`].
+    pub fn browse_patiently(&mut self) -> Instant {
+        self.prober = self.client.probe_patiently(ADDRESS, Duration::from_secs(1) / ASKED, TIMEOUT).unwrap();
+        Instant::now()
+    }
+
+    /// Asserts that `who` has held the address without a break since [`Pair::browse_patiently`], and that no request has failed.
+    #[track_caller]
+    pub fn uninterrupted(&self, who: &str, from: Instant) {
+        self.settled(who);
+        self.undisturbed(who, from);
+        assert_eq!(self.holders.changes(from).unwrap(), [], "{}", self.logs());
+        assert_eq!(self.prober.look(|seen| seen.failed(from, Instant::now())), 0, "failed requests\n{}", self.logs());
+    }
+
+    /// Runs `systole reload` and starts the next daemon, as a user without a service manager does.
+    pub fn reload(&mut self, side: systole_lab::Side) {
+        self.when_ready(self.at(side), &["reload"]);
+        self.at_mut(side).start();
+    }
+
+    /// Runs a command that restarts the daemon. Waits while the node answers that it or its peer is busy; any other refusal fails.
+    #[track_caller]
+    pub fn when_ready(&self, member: &Member, words: &[&str]) -> Finished {
+        let answer = self.until(&format!("{} to be ready for {words:?}", member.name()), |_| {
+            let done = member.systole(words);
+            let busy = ["and try again", "try again in a moment", "wait until it is back"];
+            Ok((!busy.iter().any(|text| done.err.contains(text))).then_some(done))
+        });
+        let done = answer.unwrap();
+        assert_eq!(done.code(), Some(0), "{done:?}\n{}", self.logs());
+        done
+    }
+}
+
+impl Member {
+    /// Waits until the daemon answers. An assertion on [`Member::status`] may see the empty status of one that is slow to do so.
+    #[track_caller]
+    pub fn live_status(&self) -> Status {
+        self.until("the daemon to answer", || Some(self.status()).filter(|status| !status.nodes.is_empty()))
+    }
+
+    /// The id of Apache's main process. Its workers come and go with the load.
+    #[track_caller]
+    pub fn apache_main(&self) -> u32 {
+        let all = self.apache();
+        let parent = |pid: u32| {
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+            status.lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse::<u32>().ok())
+        };
+        let main: Vec<u32> =
+            all.iter().copied().filter(|pid| parent(*pid).is_some_and(|of| !all.contains(&of))).collect();
+        assert_eq!(main.len(), 1, "main processes of Apache on {}\n{}", self.name(), self.said());
+        main[0]
+    }
+
+    /// Kills heart and hands, as the out-of-memory killer would: neither gets to release anything.
+    pub fn kill_daemon(&mut self) {
+        let hands = self.hands();
+        // Stopped first: hands would react to the end of heart, and heart would replace a killed hands process.
+        assert!(signal(&hands, Signal::STOP), "no hands process\n{}", self.said());
+        self.daemon().signal(Signal::KILL).unwrap();
+        assert!(signal(&hands, Signal::KILL));
+        assert!(self.daemon().wait(TIMEOUT).unwrap().is_some());
+        self.until("the hands process to end", || self.hands().is_empty().then_some(()));
+    }
+
+    pub fn lifetime(&self) -> Lifetime {
+        let shown = self.sh(&format!("ip -oneline address show to {ADDRESS}"));
+        match shown.split_whitespace().skip_while(|word| *word != "valid_lft").nth(1) {
+            None => Lifetime::Absent,
+            Some("forever") => Lifetime::Forever,
+            Some(left) => Lifetime::Seconds(left.trim_end_matches("sec").parse().unwrap()),
+        }
+    }
+
+    #[track_caller]
+    fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+        let found = systole_lab::Stop::new().unwrap().until(TIMEOUT, || Ok(look())).unwrap();
+        found.unwrap_or_else(|| panic!("waited {TIMEOUT:?} on {} for {what}\n{}", self.name(), self.said()))
+    }
+}
