@@ -19,7 +19,8 @@ const LEFT: &str = "ip route show table local proto 115 && ip -6 route show tabl
 /// A pair that is ready, with a large page on both, and on each another one.
 fn warm_pair() -> Pair {
     // The old active node answers this probe from user space for IPv6, which a busy machine delays beyond the usual 30 ms.
-    warm_pair_probing_for(Duration::from_secs(5))
+    // Not much longer, because each move waits for up to two thirds of it for each address family.
+    warm_pair_probing_for(Duration::from_millis(1200))
 }
 
 fn warm_pair_probing_for(span: Duration) -> Pair {
@@ -133,12 +134,13 @@ fn all_ask_anew(address: IpAddr) {
     let moved = Instant::now();
     // Not what is being asked for: the kernel would throw away the packets that wait for the answer.
     let forget = "ip neighbour flush dev eth0 nud reachable nud stale nud delay nud probe";
-    for _ in 0..20 {
+    // Few rounds: the new active node forwards the download for a minute only.
+    for _ in 0..5 {
         pair.alpha.sh(forget);
         pair.client.run(forget).unwrap();
         let (now, before) = (Instant::now(), download.got());
         pair.wait("both to be served", |_| {
-            Ok(prober.look(|seen| seen.steady(now, "beta", 50)) && download.got() > before)
+            Ok(prober.look(|seen| seen.steady(now, "beta", 20)) && download.got() > before)
         });
     }
     let others = prober.look(|seen| {
