@@ -10,9 +10,8 @@ const WATCHED: Duration = Duration::from_millis(400);
 /// Per cent of the processors' time that may be in use when one more begins.
 const BUSY: u64 = 75;
 
-/// The most tests on one processor, however little they compute; and the most that measure.
+/// The most tests on one processor, however little they compute.
 const EACH: usize = 6;
-const EACH_QUIET: usize = 2;
 
 /// The right to have machines, until it is dropped; nothing in it where its thread had one already.
 #[derive(Debug)]
@@ -23,20 +22,18 @@ pub struct Turn(Option<Kind>);
 enum Kind {
     /// As many others as the processors bear.
     Shared,
-    /// It measures: a few of its kind.
-    Quiet,
-    /// It loads the machine: nobody.
+    /// No other test: it measures time or loads the machine.
     Alone,
 }
 
 /// How many have a turn, and how many wait for one, by kind.
 #[derive(Debug, Default)]
 struct Books {
-    running: [usize; 3],
-    waiting: [usize; 3],
+    running: [usize; 2],
+    waiting: [usize; 2],
 }
 
-static BOOKS: Mutex<Books> = Mutex::new(Books { running: [0; 3], waiting: [0; 3] });
+static BOOKS: Mutex<Books> = Mutex::new(Books { running: [0; 2], waiting: [0; 2] });
 static CHANGED: Condvar = Condvar::new();
 /// One at a time looks at the load: all who look together would see the same idle processors.
 static DOOR: Mutex<()> = Mutex::new(());
@@ -53,12 +50,7 @@ impl Turn {
         Turn::of(Kind::Shared)
     }
 
-    /// For what measures time. It waits until nobody is left who could share: the machine is emptied once, and not for each.
-    pub fn quiet() -> Turn {
-        Turn::of(Kind::Quiet)
-    }
-
-    /// For what loads the machine. It comes last.
+    /// For a test that measures time or loads the machine. It waits until all others have ended.
     pub fn alone() -> Turn {
         Turn::of(Kind::Alone)
     }
@@ -84,14 +76,8 @@ impl Turn {
 
 impl Books {
     fn let_in(&self, kind: Kind) -> bool {
-        let running = |kind: Kind| self.running[kind as usize];
-        let comes = |kind: Kind| running(kind) + self.waiting[kind as usize] > 0;
-        running(Kind::Alone) == 0
-            && match kind {
-                Kind::Shared => running(Kind::Quiet) == 0,
-                Kind::Quiet => !comes(Kind::Shared) && running(Kind::Quiet) < processors() * EACH_QUIET,
-                Kind::Alone => !comes(Kind::Shared) && !comes(Kind::Quiet),
-            }
+        let shared = self.running[Kind::Shared as usize] + self.waiting[Kind::Shared as usize];
+        self.running[Kind::Alone as usize] == 0 && (kind == Kind::Shared || shared == 0)
     }
 }
 
@@ -159,27 +145,22 @@ mod tests {
     }
 
     #[test]
-    fn who_is_alone_is_alone_who_measures_has_few_beside_him_and_all_have_their_turn() {
-        static INSIDE: [AtomicUsize; 3] = [const { AtomicUsize::new(0) }; 3];
-        let beside =
-            || [Kind::Shared, Kind::Quiet, Kind::Alone].map(|kind| INSIDE[kind as usize].load(Ordering::SeqCst));
+    fn an_exclusive_turn_overlaps_no_other_and_every_test_gets_its_turn() {
+        static INSIDE: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
+        let beside = || [Kind::Shared, Kind::Alone].map(|kind| INSIDE[kind as usize].load(Ordering::SeqCst));
         std::thread::scope(|scope| {
             for number in 0..16 {
                 scope.spawn(move || {
-                    let kind = [Kind::Shared, Kind::Alone, Kind::Quiet, Kind::Shared][number % 4];
+                    let kind = [Kind::Shared, Kind::Alone][number % 2];
                     let _turn = Turn::of(kind);
                     // A test that has a turn gets a second one, even while another test waits to be alone.
                     let _second = Turn::take();
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);
                     for _ in 0..5 {
-                        let [shared, quiet, alone] = beside();
+                        let [shared, alone] = beside();
                         match kind {
-                            Kind::Shared => assert_eq!((quiet, alone), (0, 0)),
-                            Kind::Quiet => assert!(
-                                shared + alone == 0 && quiet <= processors() * EACH_QUIET,
-                                "{shared} {quiet} {alone}"
-                            ),
-                            Kind::Alone => assert_eq!((shared, quiet, alone), (0, 0, 1)),
+                            Kind::Shared => assert_eq!(alone, 0),
+                            Kind::Alone => assert_eq!((shared, alone), (0, 1)),
                         }
                         std::thread::sleep(Duration::from_millis(1));
                     }

@@ -64,7 +64,7 @@ fn compare_long_files() -> (Pair, Calm) {
 #[test]
 #[ignore = "make bench-lab"]
 fn comparing_long_files_delays_no_heartbeat() {
-    let _quiet = Turn::quiet();
+    let _alone = Turn::alone();
     let (pair, calm) = compare_long_files();
     calm.no_heartbeat_was_late(&pair);
 }

@@ -22,7 +22,6 @@ mod hostile;
 mod install;
 mod interop;
 mod json;
-mod levels;
 mod media;
 mod moves;
 mod names;

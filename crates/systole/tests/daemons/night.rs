@@ -1,7 +1,6 @@
 //! What somebody needs who is woken at night, on two machines of the lab: one notice for one event, the history of both nodes,
 //! and a drill that leaves everything as it was, also when it is killed. Not here: the page (web).
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
-use crate::services::apache_main;
 use crate::told::{collect_notices, notices, wait_until_at_rest};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -175,7 +174,7 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     // In its title; the other node may have it among the details of another one.
     let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NOT taken over"));
     let told = |member: &Member| notices(member).iter().filter(begins).count();
-    let (from, apache) = (Instant::now(), apache_main(&pair.alpha));
+    let (from, apache) = (Instant::now(), pair.alpha.apache_main());
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));
     pair.wait("a notice", |pair| Ok(told(&pair.beta) == 1));
     pair.alpha.stop();
@@ -187,7 +186,7 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     assert_eq!(pair.alpha.systole(&["maintenance", "off"]).code(), Some(0));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(apache_main(&pair.alpha), apache, "the same Apache\n{}", pair.logs());
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     assert_eq!((told(&pair.alpha), told(&pair.beta)), (0, 1), "{:?}", notices(&pair.alpha));
 }
 

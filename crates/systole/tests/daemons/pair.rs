@@ -3,7 +3,7 @@
 
 mod checks;
 
-use crate::{asked, levels};
+use crate::asked;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Finished, Logs, Node, Process, Seen, Status, Stop, Turn, Wiring};
@@ -231,12 +231,6 @@ impl<M: Logs> Pair<M> {
     }
 }
 
-impl Drop for Member {
-    fn drop(&mut self) {
-        levels::keep(&self.node);
-    }
-}
-
 impl Logs for Member {
     fn logs(&self) -> String {
         format!("--- {}\n{}", self.name(), self.said())
@@ -249,7 +243,6 @@ impl Member {
     }
 
     pub fn start(&mut self) {
-        levels::give(&self.node);
         let timers = format!("SYSTOLE_TEST_TIMERS={}", self.timers);
         let mut words = vec!["env", &timers, "systoled", "--log", "human"];
         words.extend(self.record.then_some("--record"));

@@ -1,5 +1,5 @@
 //! A bad night as the administrator sees it on a phone. Each step leaves pictures, the accessibility tree and the notices, and
-//! prints how long he waited. packaging/pictures.sh takes the pictures of the manual from it. Not here: the page's tests (web).
+//! prints how long he waited. `make pictures` takes the pictures of the manual from it. Not here: the page's tests (web).
 
 use crate::browser::{Browser, WORD, serve};
 use crate::pair::{HARESOURCES, Pair, pair_over};

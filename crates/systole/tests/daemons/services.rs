@@ -7,16 +7,6 @@ use systole_lab::Turn;
 
 const NONE: [u32; 0] = [];
 
-/// The main process of Apache. It need not have the lowest process id, because ids wrap around.
-pub fn apache_main(member: &Member) -> u32 {
-    let all = member.apache();
-    let is_main = |pid: &&u32| {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
-        status.is_ok_and(|status| !all.iter().any(|parent| status.contains(&format!("\nPPid:\t{parent}\n"))))
-    };
-    *all.iter().find(is_main).expect("Apache runs")
-}
-
 /// Counts the health checks that Apache has answered with that status.
 fn health_checks(member: &Member, status: u16) -> usize {
     let log = std::fs::read_to_string(member.node.disk("/var/log/apache2/access.log")).unwrap_or_default();
@@ -73,7 +63,7 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     assert_eq!(said(&pair.alpha, "failed here; what failed is started again"), 1, "{}", pair.logs());
 
     // The main process alone: its children would serve on, and hold the port.
-    let (from, main) = (Instant::now(), apache_main(&pair.alpha));
+    let (from, main) = (Instant::now(), pair.alpha.apache_main());
     signal(&[main], Signal::KILL);
     pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
     pair.settled("alpha");
@@ -88,7 +78,7 @@ fn an_apache_that_hangs_is_restarted() {
     let from = Instant::now();
     wait_until_monitored(&pair, &pair.alpha);
     // The main process first, so that it starts no worker that would go on answering.
-    assert!(signal(&[apache_main(&pair.alpha)], Signal::STOP));
+    assert!(signal(&[pair.alpha.apache_main()], Signal::STOP));
     let before = pair.alpha.apache();
     assert!(signal(&before, Signal::STOP));
     let stopped = Instant::now();
@@ -214,7 +204,7 @@ fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_k
 #[test]
 #[ignore = "make bench-lab"]
 fn failures_on_both_nodes_cause_no_outage_of_nine_seconds() {
-    let _quiet = Turn::quiet();
+    let _alone = Turn::alone();
     let outages = fails_on_both_nodes_in_turn();
     println!("three failures and a power cut, outages: {outages:.3?}");
     // The longest pause between two attempts is ten seconds.
@@ -243,10 +233,10 @@ fn a_shop_that_is_being_upgraded_is_left_to_itself() {
     let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: monitor=50ms\n"));
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);
-    let (from, main) = (Instant::now(), apache_main(&pair.alpha));
+    let (from, main) = (Instant::now(), pair.alpha.apache_main());
     upgrade(&pair.alpha);
     pair.wait("many bad answers", |pair| Ok(health_checks(&pair.alpha, 503) > 50));
-    assert_eq!(apache_main(&pair.alpha), main, "{}", pair.logs());
+    assert_eq!(pair.alpha.apache_main(), main, "{}", pair.logs());
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(0), "{}", pair.logs());
     pair.undisturbed("alpha", from);
 }
@@ -309,7 +299,7 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     );
     pair.write("is-well", "#!/bin/sh\n[ -e /run/liar ] || { echo it is gone; exit 1; }\n", 0o755);
     pair.up();
-    let (from, apache) = (Instant::now(), apache_main(&pair.alpha));
+    let (from, apache) = (Instant::now(), pair.alpha.apache_main());
     assert_eq!(lines(&pair.alpha, "/var/liar"), 1);
     // It is dead, and its script goes on to say that it runs.
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();
@@ -317,7 +307,7 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     pair.wait("its reason", |pair| Ok(pair.alpha.why().contains("it is gone")));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(apache_main(&pair.alpha), apache, "what it stands on was not touched\n{}", pair.logs());
+    assert_eq!(pair.alpha.apache_main(), apache, "what it stands on was not touched\n{}", pair.logs());
 }
 
 #[test]

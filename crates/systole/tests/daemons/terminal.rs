@@ -1,7 +1,7 @@
 //! What a person reads in a terminal at night, from real daemons: names, since when, what is waited for, the history.
 //! Not here: notices (night), the page (web).
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
-use crate::services::{apache_main, wait_until_monitored};
+use crate::services::wait_until_monitored;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -151,12 +151,12 @@ fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
     wait_until_monitored(&pair, &pair.alpha);
     pair.prober = systole_lab::Prober::default();
     // Its main process goes on, so it does not stand still.
-    let main = apache_main(&pair.alpha);
+    let main = pair.alpha.apache_main();
     let workers: Vec<u32> = pair.alpha.apache().into_iter().filter(|pid| *pid != main).collect();
     assert!(signal(&workers, Signal::STOP));
     let page = says(&pair, &pair.alpha, "apache2 runs, but not as it should: no answer from ");
     assert!(page.contains("alpha: degraded"));
     assert!(signal(&workers, Signal::CONT));
     says(&pair, &pair.alpha, "everything is fine");
-    assert_eq!(apache_main(&pair.alpha), main, "{}", pair.logs());
+    assert_eq!(pair.alpha.apache_main(), main, "{}", pair.logs());
 }

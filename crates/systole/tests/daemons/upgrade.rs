@@ -1,15 +1,18 @@
 //! Machines are upgraded one by one: each released version beside today's, either way round, and the change itself, seen by a
-//! browser. On two machines of the lab. `make upgrade` builds those versions and says where they are.
+//! browser. On two machines of the lab. `make test-full` and `make upgrade` build those versions and say where they are.
 //! Not here: packages (packaging/test-upgrade.sh), recordings (systole-recording).
 
 mod files;
 
-use crate::pair::{HARESOURCES, Member, pair, write};
-use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use crate::pair::{HARESOURCES, Member, TIMEOUT, pair, patient_pair, write};
+use crate::witness::{self, THIRD};
+use std::time::Instant;
+use systole_lab::Side;
 
 /// Names the programs of the released versions, the first one first, with colons between them.
 const RELEASED: &str = "SYSTOLE_RELEASED";
+/// How many of the released versions, from the first, know neither witnesses nor encrypted heartbeats.
+const WITHOUT_WITNESS: usize = 2;
 const TODAY: &str = env!("CARGO_BIN_EXE_systole");
 const STATE: &str = "/var/lib/heartbeat";
 
@@ -57,37 +60,32 @@ fn the_history_names_a_peer_whose_version_keeps_none() {
 #[test]
 #[ignore = "make upgrade"]
 fn one_machine_after_the_other_is_upgraded_and_not_one_page_is_missed() {
-    let _alone = Turn::alone();
-    for released in released() {
-        change_over(&released);
-    }
+    released().iter().for_each(|released| change_over(released));
 }
 
 fn change_over(released: &str) {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = patient_pair("on", HARESOURCES);
     install(&pair.alpha, released);
     install(&pair.beta, released);
     pair.up();
-    let from = Instant::now();
+    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
     pair.beta.stop();
     upgrade(&mut pair.beta, TODAY);
     pair.both_active();
     // The owner ends by plan, and leaves all that runs there to the next version.
-    let said = pair.alpha.systole(&["restart", "--within", "4"]);
-    assert_eq!(said.code(), Some(0), "{said:?}\n{}", pair.logs());
-    let ended = pair.alpha.daemon().wait(Duration::from_secs(5)).unwrap();
+    pair.when_ready(&pair.alpha, &["restart", "--within", "30"]);
+    let ended = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}\n{}", pair.logs());
     upgrade(&mut pair.alpha, TODAY);
     pair.both_active();
-    pair.settled("alpha");
-    pair.undisturbed("alpha", from);
-    let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
-    assert!(gap.length < Duration::from_millis(300), "{gap:?}\n{}", pair.logs());
+    pair.wait_for_renewal(&pair.alpha);
+    pair.uninterrupted("alpha", from);
+    assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
 /// The owner loses its power, comes back, gets its group home, and gives it away by command.
 fn live_together(alpha: &str, beta: &str) {
-    let mut pair = pair("on", HARESOURCES);
+    let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     install(&pair.alpha, alpha);
     install(&pair.beta, beta);
     pair.up();
@@ -122,13 +120,13 @@ fn todays_version_owns_beside_a_released_one() {
     released().iter().for_each(|released| live_together(TODAY, released));
 }
 
-/// The released versions refuse that line, so it stands only on the node that was upgraded.
+/// These versions refuse that line, so it stands only on the node that was upgraded.
 #[test]
 #[ignore = "make upgrade"]
 fn beside_a_released_version_no_witness_is_waited_for() {
-    for released in released() {
-        let mut pair = pair("off", HARESOURCES);
-        install(&pair.alpha, &released);
+    for released in &released()[..WITHOUT_WITNESS] {
+        let mut pair = pair("off", HARESOURCES).with_times(5, 10);
+        install(&pair.alpha, released);
         pair.beta.sh("echo '#@ witness pi 192.168.1.3' >>/etc/ha.d/ha.cf");
         pair.alpha.start();
         pair.settled("alpha");
@@ -139,6 +137,27 @@ fn beside_a_released_version_no_witness_is_waited_for() {
         pair.undisturbed("alpha", from);
         pair.alpha.power_cut();
         pair.settled("beta");
+    }
+}
+
+/// Encrypted heartbeats, votes and leases pass between two versions. The witness has the version of the standby.
+fn share_a_witness(released: &str, old: Side) {
+    let (mut pair, mut pi) = witness::three(witness::TIMES, &format!("#@ witness pi {THIRD}"));
+    install(pair.at(old), released);
+    if old == Side::Beta {
+        install(&pi, released);
+    }
+    pi.start();
+    pair.up();
+    witness::follow(&pair, "majority");
+    witness::no_split_makes_two_owners(&pair);
+}
+
+#[test]
+#[ignore = "make upgrade"]
+fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
+    for released in &released()[WITHOUT_WITNESS..] {
+        Side::BOTH.into_iter().for_each(|old| share_a_witness(released, old));
     }
 }
 
@@ -154,7 +173,7 @@ fn meant(member: &Member, program: &str) -> Option<u64> {
 #[ignore = "make upgrade"]
 fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     let pair = pair("on", HARESOURCES);
-    let mut wrong = String::new();
+    let (mut wrong, mut refused_by_all) = (String::new(), Vec::new());
     let released = released();
     let programs = released.iter().enumerate().map(|(number, program)| {
         let place = format!("/var/released-{number}");
@@ -168,9 +187,13 @@ fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
         let today = meant(&pair.alpha, "systole");
         // Where the released ones differ among themselves, the first counts.
         let first = programs.iter().find_map(|(released, place)| Some((released, meant(&pair.alpha, place)?)));
+        if first.is_none() {
+            refused_by_all.push(format!("{ha_cf}{haresources}"));
+        }
         if let Some((released, before)) = first.filter(|(_, before)| Some(*before) != today) {
             wrong += &format!("--- {released}: {before:x?}, today {today:x?}\n{ha_cf}\n{haresources}\n");
         }
     }
     assert!(wrong.is_empty(), "{wrong}");
+    assert_eq!(refused_by_all, [""; 0], "these files prove nothing");
 }

@@ -10,7 +10,7 @@ use crate::pair::{Member, Pair, pair_with, write};
 use std::time::Instant;
 use systole_lab::Machine;
 
-const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
+pub const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
 const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a04856b1f0c9d8e7a6b5c4\n";
 pub const THIRD: &str = "192.168.1.3";
 
@@ -44,7 +44,7 @@ fn voices(member: &Member) -> serde_json::Value {
 }
 
 /// Waits until all nodes of the pair that are on follow that rule.
-fn follow(pair: &Pair, rule: &str) {
+pub fn follow(pair: &Pair, rule: &str) {
     pair.wait(&format!("the rule {rule}"), |pair| {
         Ok(pair.both().into_iter().filter(|member| member.node.is_on()).all(|member| voices(member)["rule"] == rule))
     });
@@ -60,7 +60,7 @@ fn split(pair: &Pair, on: bool) {
 }
 
 /// Whatever the witness is: a split moves nothing, and an owner that is cut from both voices gives way.
-fn no_split_makes_two_owners(pair: &Pair) {
+pub fn no_split_makes_two_owners(pair: &Pair) {
     let from = Instant::now();
     split(pair, true);
     pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("hears it")));

@@ -102,13 +102,9 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
     });
 }
 
-/// moto checks `If-None-Match` and stores the object in two steps, so its threads could both create the same key. S3 cannot.
-const MOTO_WITHOUT_THREADS: &str = "import moto.server as server; run = server.run_simple; \
-    server.run_simple = lambda *words, **options: run(*words, **{**options, 'threaded': False}); server.main([])";
-
 #[test]
 fn an_object_store_gives_each_number_away_once() {
-    let moto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moto/bin/moto_server");
+    let moto = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moto/serve");
     if !moto.exists() {
         systole_lab::skip("moto is not installed: run packaging/moto.sh");
     }
@@ -126,9 +122,8 @@ fn an_object_store_gives_each_number_away_once() {
         assert!(why().await.ends_with("systole witness setup"));
         std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
         assert!(why().await.contains("Failed to connect"));
-        let mut server = tokio::process::Command::new(moto.with_file_name("python3"));
+        let mut server = tokio::process::Command::new(moto);
         let _server = server
-            .args(["-c", MOTO_WITHOUT_THREADS])
             .stderr(std::process::Stdio::null())
             .stdout(std::process::Stdio::null())
             .kill_on_drop(true)

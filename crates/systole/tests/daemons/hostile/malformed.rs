@@ -99,7 +99,7 @@ fn a_flood_kills_no_link_and_fills_no_log() {
 #[test]
 #[ignore = "make bench-lab"]
 fn a_flood_delays_no_heartbeat() {
-    let _quiet = Turn::quiet();
+    let _alone = Turn::alone();
     let (pair, calm) = flood();
     calm.no_heartbeat_was_late(&pair);
 }

@@ -16,7 +16,7 @@ pub fn replace(kinds: Kinds) {
 #[test]
 #[ignore = "make bench-lab"]
 fn no_outage_of_a_replacement_lasts_a_deadtime() {
-    let _quiet = Turn::quiet();
+    let _alone = Turn::alone();
     for kinds in [(Kind::Original, Kind::Ours), (Kind::Ours, Kind::Original)] {
         let outage = replace_daemons(kinds);
         println!("{kinds:?}: longest outage {outage:?}");

@@ -26,7 +26,7 @@ const TIMES: [&str; 16] = [
 ];
 
 /// Further ha.cf with the usual haresources.
-const HEADS: [&str; 8] = [
+const HEADS: [&str; 12] = [
     "logfacility local0\ndebugfile /var/log/ha-debug\nlogfile /var/log/ha-log\nudpport 694\nbcast eth0\nnode alpha\nnode beta\n",
     "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\nauto_failback off\nnode alpha beta\nping 192.168.1.100\ndeadping 15\n",
     "mcast eth0 239.0.0.43 694 1 0\nauto_failback legacy\nnode alpha beta\nping_group routers 192.168.1.100 192.168.1.101\n",
@@ -35,10 +35,14 @@ const HEADS: [&str; 8] = [
     "bcast eth0\nnode alpha beta\n#@ expire off\n#@ probe off\n#@ fastdead off\nrealtime off\nuse_logd yes\n",
     "bcast eth0\r\nnode alpha beta\r\nauto_failback on\r\n",
     "bcast eth0\nnode ALPHA Beta\nauto_failback on\n",
+    "bcast eth0\nnode alpha beta\n#@ witness pi 192.168.1.3\n",
+    "bcast eth0\nnode alpha beta\n#@ profile default\n#@ witness dir:/mnt/nas/ha\n",
+    "bcast eth0\nnode alpha beta\n#@ fence alpha http off=http://plug/off on=http://plug/on is=http://plug/is expect=OFF\n",
+    "bcast eth0\nnode alpha beta gamma\n",
 ];
 
 /// Further haresources with the usual ha.cf.
-const GROUPS: [&str; 14] = [
+const GROUPS: [&str; 15] = [
     "alpha 192.168.1.236\n",
     "alpha 192.168.1.236/24/eth0 apache2 MailTo::root::web\nbeta 192.168.1.237 haproxy\n",
     "alpha 192.168.1.236 mysql\nbeta 192.168.1.237 mysql\n",
@@ -54,6 +58,7 @@ const GROUPS: [&str; 14] = [
     "alpha drbddisk::r0 Filesystem::/dev/drbd0::/srv/data::ext4 192.168.1.236 mysql\n",
     "alpha IPaddr::192.168.1.236/24/eth0 \\\n  IPaddr::192.168.1.237/24/eth0 apache2\n",
     "alpha IPv6addr::fd00::99/64/eth0 192.168.1.236 systemd:haproxy.service\n",
+    "alpha 192.168.1.236\n#@ follow=http://127.0.0.1:8008/primary\n",
 ];
 
 /// All of them.

@@ -55,7 +55,7 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
 
 #[test]
 fn with_an_object_store_no_split_makes_two_owners() {
-    let moto = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/moto/bin/moto_server");
+    let moto = concat!(env!("CARGO_MANIFEST_DIR"), "/../../target/moto/serve");
     if !std::path::Path::new(moto).exists() {
         skip("moto is not installed: packaging/moto.sh installs it");
     }
