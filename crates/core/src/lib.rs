@@ -17,6 +17,7 @@ mod guard;
 mod heartbeat;
 pub mod input;
 pub mod job;
+pub mod level;
 pub mod message;
 pub mod names;
 mod node;

@@ -23,6 +23,7 @@ pub(crate) use fence::Attempt;
 pub(crate) use life::{Dialect, Life, Proof};
 pub(crate) use refused::{Refused, Row};
 pub(crate) use series::{ACK_EVERY, Place, Series};
+pub(crate) use signs::is_line;
 pub(crate) use silence::{Asked, Cut, Examination, Links, Pulsing, Sight, Silence, Stop};
 pub(crate) use verdict::verdict_time;
 

@@ -243,6 +243,6 @@ impl Cluster {
 }
 
 /// Serial ports are named by paths.
-pub(super) fn is_line(link: &LinkName) -> bool {
+pub(crate) fn is_line(link: &LinkName) -> bool {
     link.0.starts_with('/')
 }

@@ -1,0 +1,246 @@
+//! The protection level as a rule over the configuration and the evidence that its safeguards work (decision 13).
+//! Not here: reading the configuration and wording the result (systole-config), the rehearsal that tests the rule (systole-sim).
+
+mod ceiling;
+#[cfg(test)]
+mod tests;
+
+use crate::names::{LinkName, NodeName};
+use crate::peer::is_line;
+use crate::timing::{EXPIRED_WITHIN, Timing};
+use std::time::Duration;
+
+pub use ceiling::ceiling;
+
+/// Two nodes may have an address for this long during a failover. Longer is a split brain.
+pub const OVERLAP_MAX: Duration = Duration::from_millis(500);
+
+/// The parts of a configuration that decide its level.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Safeguards {
+    pub nodes: usize,
+    pub timing: Timing,
+    /// Each link once, in the order of ha.cf.
+    pub links: Vec<LinkName>,
+    /// Serial links that need more than half of deadtime for one heartbeat. They cannot replace another link.
+    pub slow_links: Vec<LinkName>,
+    /// `#@ expire`.
+    pub expire: bool,
+    /// There is a witness, or there are three nodes.
+    pub quorum: bool,
+    /// Every node has a fence.
+    pub fences: bool,
+    pub groups: Vec<GroupSafeguards>,
+}
+
+/// The parts of one group that decide the level.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupSafeguards {
+    pub key: String,
+    /// The nodes that may run the group, its home node first.
+    pub nodes: Vec<NodeName>,
+    /// The interfaces of its addresses.
+    pub interfaces: Vec<LinkName>,
+    /// An answer to an ARP probe for one of its addresses vetoes a failover.
+    pub probed: bool,
+    /// Systole controls a replica in this group, so starting it needs a write grant.
+    pub needs_grant: bool,
+    pub storage: Storage,
+}
+
+/// Where a group keeps its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Storage {
+    /// No resource of the group is known to have data.
+    None,
+    /// A database with separate data on each node.
+    Local,
+    /// A disk or network file system that all nodes reach.
+    SharedDisk,
+    /// Replication that Systole does not control, such as `drbddisk` without `dopd`.
+    UnmanagedReplica,
+    /// A synchronous replica that may run standalone without a write grant (`alone=yes`).
+    UnsafeReplica,
+    /// A synchronous replica that needs a write grant to run standalone.
+    Replica,
+}
+
+/// What is known to be wrong with the safeguards. The default is that all of them work.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Evidence {
+    /// Links on which no heartbeats pass.
+    pub failed_links: Vec<LinkName>,
+    /// The kernel refused the lifetime of an address.
+    pub expiry_failed: bool,
+    /// The configured quorum is not in force.
+    pub quorum_inactive: bool,
+    /// A fence has not passed its test within a day.
+    pub fence_untested: bool,
+}
+
+/// A protection level with its reason.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Level {
+    pub limit: Limit,
+    /// Only for level 0, and only if such a change helps.
+    pub raise: Option<Raise>,
+}
+
+/// The reason why a level is not higher. `group` is the key of the first group concerned, `node` its home node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Limit {
+    /// Losing the only link looks like the death of the peer.
+    SingleLink { group: String, link: LinkName },
+    /// The address outlives a killed daemon, and only ARP probes on that link prevent a failover.
+    NoExpiry { group: String, node: NodeName, link: LinkName },
+    /// The group outlives a killed daemon beyond deadtime, and no ARP probe prevents a failover. `link` is a network, if there is one.
+    OutlivesDaemon { group: String, node: NodeName, link: Option<LinkName> },
+    /// When a firewall drops all heartbeats, no ARP probe prevents a failover.
+    NoProbe { group: String, node: NodeName },
+    /// Two nodes have no witness.
+    NoWitness,
+    /// A quorum is not supported with this number of nodes.
+    NodeCount,
+    /// The configured quorum is not in force.
+    QuorumInactive,
+    /// The fence of a shared disk has not passed its test within a day.
+    FenceUntested,
+    /// The group can lose committed writes, or have two writers.
+    UnsafeData { group: String, storage: Storage },
+    /// No group has data to protect.
+    NoData,
+    /// The level is the highest.
+    None,
+}
+
+/// The smallest change to ha.cf that raises a level.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Raise {
+    /// A network to add.
+    pub link: Option<LinkName>,
+    /// `#@ expire on`.
+    pub expire: bool,
+    /// The level after the change.
+    pub level: u8,
+}
+
+impl Limit {
+    /// The level, 0 to 4, that is left with this limit.
+    pub fn level(&self) -> u8 {
+        match self {
+            Limit::SingleLink { .. } | Limit::NoExpiry { .. } | Limit::OutlivesDaemon { link: Some(_), .. } => 0,
+            Limit::OutlivesDaemon { link: None, .. } | Limit::NoProbe { .. } => 1,
+            Limit::NoWitness | Limit::NodeCount | Limit::QuorumInactive | Limit::FenceUntested => 2,
+            Limit::UnsafeData { .. } | Limit::NoData => 3,
+            Limit::None => 4,
+        }
+    }
+}
+
+impl Level {
+    /// 0 to 4.
+    pub fn number(&self) -> u8 {
+        self.limit.level()
+    }
+}
+
+impl Safeguards {
+    fn has_quorum(&self, evidence: &Evidence) -> bool {
+        self.quorum && !evidence.quorum_inactive
+    }
+
+    /// Do the fences count towards the level, once they are tested? They do only where a group has a shared disk.
+    pub fn relies_on_fences(&self) -> bool {
+        self.fences && self.groups.iter().any(|group| group.storage == Storage::SharedDisk)
+    }
+
+    fn has_fence(&self, evidence: &Evidence) -> bool {
+        self.relies_on_fences() && !evidence.fence_untested
+    }
+}
+
+/// The protection level. `None` if no link works: the nodes are partitioned already.
+pub fn level(safeguards: &Safeguards, evidence: &Evidence) -> Option<Level> {
+    let working = || safeguards.links.iter().filter(|link| !evidence.failed_links.contains(link));
+    let mut links: Vec<&LinkName> = working().filter(|link| !safeguards.slow_links.contains(link)).collect();
+    if links.is_empty() {
+        links.push(working().next()?);
+    }
+    let case = Case { safeguards, evidence, links, expire: safeguards.expire };
+    let limit = case.limit();
+    Some(Level { raise: (limit.level() == 0).then(|| case.raise()).flatten(), limit })
+}
+
+/// A name for one more network: that of the last one with the next free number.
+pub fn spare_link(links: &[LinkName]) -> LinkName {
+    let last = links.iter().rfind(|link| !is_line(link)).map_or("", |link| &*link.0);
+    let stem = last.trim_end_matches(|c: char| c.is_ascii_digit());
+    let number = last.get(stem.len()..).and_then(|number| number.parse::<u32>().ok());
+    let (stem, next) = number.map_or(("eth", 0), |number| (stem, u64::from(number) + 1));
+    let mut names = (next..).map(|number| LinkName::from(format!("{stem}{number}")));
+    names.find(|name| !links.contains(name)).unwrap_or_else(|| LinkName::from(String::new()))
+}
+
+/// A configuration with the two settings that a [`Raise`] changes.
+#[derive(Clone)]
+struct Case<'a> {
+    safeguards: &'a Safeguards,
+    evidence: &'a Evidence,
+    links: Vec<&'a LinkName>,
+    expire: bool,
+}
+
+impl Case<'_> {
+    fn limit(&self) -> Limit {
+        let exposed = self.safeguards.groups.iter().filter(|group| self.fails_over_on_silence(group));
+        let worst = exposed.filter_map(|group| self.split_brain(group)).min_by_key(Limit::level);
+        worst.unwrap_or_else(|| ceiling(self.safeguards, self.evidence))
+    }
+
+    /// Can a node start the group while its silent peer may still be running?
+    fn fails_over_on_silence(&self, group: &GroupSafeguards) -> bool {
+        let (quorum, fence) = (self.safeguards.has_quorum(self.evidence), self.safeguards.has_fence(self.evidence));
+        // A write grant from the quorum replaces the fence. Without a quorum, a safe replica waits for a fence or a person.
+        let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != Storage::Replica);
+        unfenced && group.nodes.len() > 1 && (quorum || self.safeguards.nodes == 2)
+    }
+
+    /// The most ordinary single fault after which two nodes run the group.
+    fn split_brain(&self, group: &GroupSafeguards) -> Option<Limit> {
+        let (key, node) = (group.key.clone(), group.nodes.first()?.clone());
+        let quorum = self.safeguards.has_quorum(self.evidence);
+        let carries = |link: &LinkName| group.interfaces.contains(link);
+        let probed = group.probed && !self.evidence.failed_links.iter().any(carries);
+        let mut networks = self.links.iter().copied().filter(|link| !is_line(link)).cloned();
+        let lifetime = self.lifetime();
+        if let [link] = self.links[..]
+            && !quorum
+            && (!probed || carries(link))
+        {
+            Some(Limit::SingleLink { group: key, link: link.clone() })
+        } else if probed {
+            let link = networks.find(carries).filter(|_| lifetime.is_none())?;
+            Some(Limit::NoExpiry { group: key, node, link })
+        } else if lifetime.is_none_or(|time| time + EXPIRED_WITHIN > self.safeguards.timing.deadtime() + OVERLAP_MAX) {
+            Some(Limit::OutlivesDaemon { group: key, node, link: networks.next() })
+        } else {
+            (!quorum).then_some(Limit::NoProbe { group: key, node })
+        }
+    }
+
+    fn lifetime(&self) -> Option<Duration> {
+        let seconds = self.safeguards.timing.address_lifetime_s()?;
+        (self.expire && !self.evidence.expiry_failed).then_some(Duration::from_secs(seconds.into()))
+    }
+
+    fn raise(&self) -> Option<Raise> {
+        let spare = spare_link(&self.safeguards.links);
+        let changes = [(false, true), (true, false), (true, true)];
+        changes.into_iter().filter(|(_, expire)| !(*expire && self.expire)).find_map(|(link, expire)| {
+            let mut better = Case { expire: self.expire || expire, ..self.clone() };
+            better.links.extend(link.then_some(&spare));
+            let level = better.limit().level();
+            (level > 0).then(|| Raise { link: link.then(|| spare.clone()), expire, level })
+        })
+    }
+}

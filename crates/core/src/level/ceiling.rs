@@ -1,0 +1,28 @@
+//! Levels 2 to 4: whether a partition is survived, and whether the data are safe.
+//! Not here: the single faults that keep a cluster below level 2 (level.rs).
+
+use super::{Evidence, GroupSafeguards, Limit, Safeguards, Storage};
+
+/// The limit of a cluster in which no single fault causes a split brain.
+pub fn ceiling(safeguards: &Safeguards, evidence: &Evidence) -> Limit {
+    let (quorum, fence) = (safeguards.has_quorum(evidence), safeguards.has_fence(evidence));
+    if !quorum && !fence {
+        return match safeguards.nodes {
+            _ if safeguards.quorum => Limit::QuorumInactive,
+            _ if safeguards.relies_on_fences() => Limit::FenceUntested,
+            2 => Limit::NoWitness,
+            _ => Limit::NodeCount,
+        };
+    }
+    let is_unsafe = |group: &&GroupSafeguards| match group.storage {
+        Storage::None => false,
+        Storage::Replica => !quorum,
+        Storage::SharedDisk => !fence,
+        Storage::Local | Storage::UnmanagedReplica | Storage::UnsafeReplica => true,
+    };
+    match safeguards.groups.iter().find(is_unsafe) {
+        Some(group) => Limit::UnsafeData { group: group.key.clone(), storage: group.storage },
+        None if safeguards.groups.iter().all(|group| group.storage == Storage::None) => Limit::NoData,
+        None => Limit::None,
+    }
+}

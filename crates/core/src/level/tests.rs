@@ -1,0 +1,100 @@
+//! The rule on examples, above all with evidence. The simulator's property test covers configurations without faults.
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+
+fn links(names: &str) -> Vec<LinkName> {
+    names.split_whitespace().map(|name| LinkName::from(name.to_owned())).collect()
+}
+
+/// Two nodes at the default profile, with one group for each kind of storage and all addresses on eth0.
+fn pair(names: &str, storage: &[Storage]) -> Safeguards {
+    let ms = Duration::from_millis;
+    let group = |storage: &Storage| GroupSafeguards {
+        key: format!("{storage:?}"),
+        nodes: ["alpha", "beta"].map(|name| NodeName::new(name).unwrap()).into(),
+        interfaces: links("eth0"),
+        probed: true,
+        needs_grant: matches!(storage, Storage::Replica | Storage::UnsafeReplica),
+        storage: *storage,
+    };
+    Safeguards {
+        nodes: 2,
+        timing: Timing::new(ms(200), ms(1000), ms(2000), ms(30_000)).unwrap(),
+        links: links(names),
+        slow_links: Vec::new(),
+        expire: true,
+        quorum: false,
+        fences: false,
+        groups: storage.iter().map(group).collect(),
+    }
+}
+
+fn number(safeguards: &Safeguards, evidence: &Evidence) -> u8 {
+    level(safeguards, evidence).unwrap().number()
+}
+
+#[test]
+fn level_4_needs_a_safeguard_for_every_group_with_data() {
+    use Storage::{Local, None, Replica, SharedDisk, UnmanagedReplica, UnsafeReplica};
+    // The levels with nothing, with fences, with a quorum, and with both.
+    let table: [(&[Storage], [u8; 4]); 9] = [
+        (&[None], [2, 2, 3, 3]),
+        (&[Local], [2, 2, 3, 3]),
+        (&[UnmanagedReplica], [2, 2, 3, 3]),
+        (&[UnsafeReplica], [2, 2, 3, 3]),
+        (&[Replica], [2, 2, 4, 4]),
+        (&[SharedDisk], [2, 4, 3, 4]),
+        (&[SharedDisk, None], [2, 4, 3, 4]),
+        (&[SharedDisk, Replica], [2, 3, 3, 4]),
+        (&[SharedDisk, Local], [2, 3, 3, 3]),
+    ];
+    for (storage, expected) in table {
+        let found = [(false, false), (false, true), (true, false), (true, true)].map(|(quorum, fences)| {
+            number(&Safeguards { quorum, fences, ..pair("eth0 eth1", storage) }, &Evidence::default())
+        });
+        assert_eq!(found, expected, "{storage:?}");
+    }
+}
+
+#[test]
+fn a_safeguard_that_does_not_work_does_not_count() {
+    let untested = Evidence { fence_untested: true, ..Evidence::default() };
+    let fenced = |names| Safeguards { fences: true, ..pair(names, &[Storage::SharedDisk]) };
+    assert_eq!(level(&fenced("eth0 eth1"), &untested).unwrap().limit, Limit::FenceUntested);
+    assert_eq!((number(&fenced("eth0"), &Evidence::default()), number(&fenced("eth0"), &untested)), (4, 0));
+    assert_eq!(number(&Safeguards { quorum: true, ..fenced("eth0") }, &untested), 3);
+
+    let inactive = Evidence { quorum_inactive: true, ..Evidence::default() };
+    let witnessed = |names| Safeguards { quorum: true, ..pair(names, &[Storage::None]) };
+    assert_eq!(level(&witnessed("eth0 eth1"), &inactive).unwrap().limit, Limit::QuorumInactive);
+    assert_eq!(number(&witnessed("eth0"), &inactive), 0);
+
+    let refused = level(&witnessed("eth0"), &Evidence { expiry_failed: true, ..Evidence::default() }).unwrap();
+    assert!(matches!(refused, Level { limit: Limit::NoExpiry { .. }, raise: None }), "{refused:?}");
+}
+
+#[test]
+fn arp_probes_do_not_count_on_a_failed_link() {
+    let three = pair("eth0 eth1 eth2", &[Storage::None]);
+    let without = |names| level(&three, &Evidence { failed_links: links(names), ..Evidence::default() });
+    let found = ["eth1", "eth0", "eth1 eth2", "eth0 eth1", "eth0 eth1 eth2"].map(without);
+    assert_eq!(found.map(|level| level.map(|level| level.number())), [Some(2), Some(1), Some(0), Some(0), None]);
+}
+
+#[test]
+fn a_slow_serial_link_is_no_second_link() {
+    let slow = Safeguards { slow_links: links("/dev/ttyS0"), ..pair("eth0 /dev/ttyS0", &[Storage::None]) };
+    let raise = level(&slow, &Evidence::default()).unwrap().raise;
+    assert_eq!(raise, Some(Raise { link: links("eth1").pop(), expire: false, level: 2 }));
+    assert_eq!(number(&slow, &Evidence { failed_links: links("eth0"), ..Evidence::default() }), 0);
+}
+
+#[test]
+fn a_spare_link_is_named_after_the_last_network() {
+    for (names, spare) in
+        [("ens3 /dev/ttyS0", "ens4"), ("lan", "eth0"), ("eth1 eth0", "eth2"), ("e4294967295", "e4294967296")]
+    {
+        assert_eq!(&*spare_link(&links(names)).0, spare, "{names}");
+    }
+}
