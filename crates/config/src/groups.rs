@@ -7,6 +7,7 @@ mod deaf;
 mod follow;
 mod once;
 pub(crate) mod order;
+pub(crate) mod storage;
 mod twice;
 mod unit;
 mod warm;
@@ -134,6 +135,9 @@ impl Maker<'_> {
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
         let probe = if addresses { Probing::On } else { Probing::Off };
         let copy = self.copy(entry, &resources);
+        if order.len() > 1 {
+            self.check_storage(entry, &resources, copy);
+        }
         let once = copy.is_some() || resources.iter().any(once::is_needed);
         self.groups.core.push(GroupSettings {
             id,

@@ -20,6 +20,7 @@ mod groups;
 mod ha_cf;
 mod haresources;
 mod identity;
+pub mod level;
 mod line;
 mod lookup;
 mod moving;

@@ -18,6 +18,8 @@ const DRBDDISK: &str = "drbddisk";
 pub(crate) struct Guards {
     /// A witness or a fence can speak for a silent node.
     pub arbiter: bool,
+    /// ha.cf has a fence line.
+    pub fence: bool,
     /// A `respawn` line names `dopd`, which outdates the other side of `drbddisk`.
     pub dopd: bool,
 }
@@ -97,6 +99,6 @@ fn is_drbddisk(resource: &Resource) -> bool {
     resource.word.split("::").next() == Some(DRBDDISK)
 }
 
-fn span_of(entry: &Entry, resource: &Resource) -> Range<usize> {
+pub(super) fn span_of(entry: &Entry, resource: &Resource) -> Range<usize> {
     entry.words.iter().find(|word| word.value == resource.word).map_or(&entry.home_span, |word| &word.span).clone()
 }

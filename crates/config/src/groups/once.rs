@@ -50,6 +50,8 @@ const DATABASES: &[&str] = &[
     "pgagent",
     "sapdatabase",
 ];
+/// Entries of [`DATABASES`] that store nothing, or replicate by themselves.
+const WITHOUT_LOCAL_DATA: &[&str] = &["oralsnr", "pgagent", "galera"];
 
 /// File systems of one machine. Those of networks and clusters are mounted on both; of any other name nothing is known.
 const OF_ONE_MACHINE: &[&str] =
@@ -62,8 +64,25 @@ const HARMLESS: &[&str] = &["ro", "bind", "rbind"];
 
 /// Is it a disk that only one machine may mount, by what its line says of it?
 pub(super) fn is_disk_of_one(resource: &Resource) -> bool {
-    let Some((kind, options)) = file_system(resource) else { return false };
-    OF_ONE_MACHINE.contains(&kind.as_str()) && !options.split(',').any(|option| HARMLESS.contains(&option.trim()))
+    file_system(resource).is_some_and(|(kind, _)| OF_ONE_MACHINE.contains(&kind.as_str()))
+        && !is_harmless_mount(resource)
+}
+
+/// Is it a read-only or bind mount?
+pub(super) fn is_harmless_mount(resource: &Resource) -> bool {
+    file_system(resource).is_some_and(|(_, options)| options.split(',').any(|option| HARMLESS.contains(&option.trim())))
+}
+
+/// Is it a disk that DRBD replicates, with or without Systole?
+pub(super) fn is_replicated_disk(resource: &Resource) -> bool {
+    let agent = name(resource).unwrap_or_default().to_lowercase();
+    agent.starts_with("drbd") || agent.starts_with("linstor") || resource.word.contains("/dev/drbd")
+}
+
+/// Is it a database that runs on one node at a time, and has files there?
+pub(super) fn is_database(resource: &Resource) -> bool {
+    let exempt = |name: &str| WITHOUT_LOCAL_DATA.iter().any(|exempt| name.to_lowercase().starts_with(exempt));
+    is_needed(resource) && !resource.is_disk() && !name(resource).is_some_and(exempt)
 }
 
 /// Its type and its options, where its line says them.

@@ -2,6 +2,7 @@
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
 use systole_config::{Reading, ResourceKind, read};
+use systole_core::level::Storage;
 
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
@@ -11,7 +12,7 @@ fn reading(more: &str, line: &str) -> Reading {
     let shipped = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
     around.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
     around.catalogue.copies = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
-    around.catalogue.units.insert("drbd.service".into());
+    around.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
     let (ha_cf, haresources) = (format!("{GOOD_HA_CF}{more}"), format!("dracofeu {line}\n"));
     read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &around)
 }
@@ -44,6 +45,34 @@ fn a_copy_is_known_by_its_script_and_says_what_guards_it() {
     }
     let twice = verdict(WITNESS, "192.168.1.237 postgresql-replica\ndracofeu 192.168.1.238 postgresql-replica");
     assert!(twice.1.contains(&"error bad-copy".to_owned()), "{twice:?}");
+}
+
+#[test]
+fn a_database_gets_a_warning_unless_its_data_are_protected() {
+    const FENCES: &str = "#@ fence dracofeu fence_x ip=a\n#@ fence nico.test.local fence_x ip=b\n";
+    let (lost, unfenced) = (Some("warning database-not-replicated"), Some("warning database-not-fenced"));
+    for (more, line, storage, warning) in [
+        ("", "192.168.1.237 postfix", Storage::None, None),
+        ("", "192.168.1.237 mariadb", Storage::Local, lost),
+        (FENCES, "192.168.1.237 mariadb", Storage::Local, lost),
+        (WITNESS, "postgresql-replica mariadb", Storage::Local, lost),
+        ("", "Filesystem::/srv/a::/a::none::bind mariadb", Storage::Local, lost),
+        ("", "mariadb\n#@ nodes=dracofeu", Storage::Local, None),
+        ("", "192.168.1.237 mariadb\n#@ mariadb: warm=yes", Storage::None, None),
+        ("", "192.168.1.237 mariadb\n#@ follow=http://127.0.0.1:8008/primary", Storage::None, None),
+        (WITNESS, "Filesystem::/dev/sdb::/a::ext4 mariadb", Storage::SharedDisk, unfenced),
+        (FENCES, "Filesystem::/dev/sdb::/a::ext4 mariadb", Storage::SharedDisk, None),
+        ("", "Filesystem::/dev/sdb::/a::ext4 postfix", Storage::SharedDisk, None),
+        (WITNESS, "drbd::r0 Filesystem::/dev/drbd0::/a::ext4 mariadb", Storage::Replica, None),
+        (WITNESS, "postgresql-replica", Storage::Replica, None),
+        ("", "drbd::r0 mariadb", Storage::Replica, Some("warning no-arbiter")),
+        (FENCES, "drbddisk::r0 mariadb", Storage::UnmanagedReplica, Some("warning goes-on-alone")),
+        (DOPD, "drbddisk::r0 mariadb", Storage::UnsafeReplica, Some("warning goes-on-alone")),
+    ] {
+        let found = reading(more, line).configuration.map(|configuration| configuration.safeguards().groups[0].storage);
+        let expected = (Some(storage), warning.map(str::to_owned).into_iter().collect());
+        assert_eq!((found, verdict(more, line).1), expected, "{more}{line}");
+    }
 }
 
 #[test]

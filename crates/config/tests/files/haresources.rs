@@ -87,7 +87,8 @@ fn what_may_run_on_both_machines_stands_in_two_lines() {
     let found = |word: &str, about: &str| {
         let text =
             format!("dracofeu 192.168.1.5 {word}\n{about}\nnico.test.local 192.168.1.6 {word} apache2\n{about}\n");
-        read(&with_haresources(&text), &around).diagnostics.iter().map(brief).collect::<Vec<_>>()
+        let found = read(&with_haresources(&text), &around).diagnostics;
+        found.iter().filter(|found| found.code != "database-not-replicated").map(brief).collect::<Vec<_>>()
     };
     for word in [
         "mariadb",

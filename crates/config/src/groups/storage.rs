@@ -1,0 +1,56 @@
+//! Where a group keeps its data, and the warning about a database that is not safe there.
+//! Not here: the names of disks and databases (once.rs), replicas (copy.rs).
+
+use super::Maker;
+use super::copy::span_of;
+use super::once::{is_database, is_harmless_mount, is_replicated_disk};
+use crate::configuration::Resource;
+use crate::diagnostic::Severity;
+use crate::haresources::Entry;
+use systole_core::level::Storage;
+use systole_core::right::CopySettings;
+
+/// A database is assumed to keep its files on a disk of its group, if there is one.
+pub(crate) fn of(resources: &[Resource], copy: Option<CopySettings>, follows: bool) -> Storage {
+    let disks = || resources.iter().filter(|resource| resource.is_disk() && !is_harmless_mount(resource));
+    match copy {
+        _ if disks().next().is_none() && database(resources, follows).is_some() => Storage::Local,
+        Some(CopySettings { risk: false, .. }) => Storage::Replica,
+        Some(_) => Storage::UnsafeReplica,
+        None if disks().any(is_replicated_disk) => Storage::UnmanagedReplica,
+        None if disks().next().is_some() => Storage::SharedDisk,
+        None => Storage::None,
+    }
+}
+
+/// The first database that does not replicate itself, as one with a leader does.
+fn database(resources: &[Resource], follows: bool) -> Option<&Resource> {
+    resources.iter().find(|resource| !follows && resource.copy.is_none() && is_database(resource))
+}
+
+impl Maker<'_> {
+    /// Warns about a database that can fail over without its data, or to a second writer. Replicas have warnings of their own.
+    pub(super) fn check_storage(&mut self, entry: &Entry, resources: &[Resource], copy: Option<CopySettings>) {
+        let follows = entry.follow.is_some();
+        let Some(database) = database(resources, follows) else { return };
+        let (span, name) = (span_of(entry, database), &database.word);
+        let warning = |code, message: String| self.page.at(Severity::Warning, code, &span, message);
+        let diagnostic = match of(resources, copy, follows) {
+            Storage::Local => {
+                let message = format!("`{name}` is not replicated: it loses writes at each failover and failback");
+                warning("database-not-replicated", message)
+                    .label("each node has its own data")
+                    .note("use a synchronous replica (`postgresql-replica`, `drbd::NAME`) with a witness, or a shared disk with a fence")
+                    .note(format!("if it replicates by itself and runs on every node, write below this line: #@ {name}: warm=yes"))
+            }
+            Storage::SharedDisk if !self.guards.fence => {
+                let message = format!("`{name}` is on a shared disk without a fence: a split brain corrupts its data");
+                warning("database-not-fenced", message)
+                    .label("two nodes can write at once")
+                    .note("add a `#@ fence` line for each node to ha.cf")
+            }
+            _ => return,
+        };
+        self.found.push(diagnostic);
+    }
+}

@@ -1,0 +1,55 @@
+//! The input of the protection level, taken from a configuration, and its result in words.
+//! Not here: the rule (systole-core), the layout of `check` and `status`.
+
+mod text;
+
+use crate::configuration::{Configuration, Group, Medium};
+use crate::groups::storage;
+use crate::line::keeps_up;
+use systole_core::level::{GroupSafeguards, Safeguards};
+use systole_core::{GroupSettings, LinkName, Probing};
+
+pub use text::{because, fault, line, means};
+
+impl Configuration {
+    /// The parts of this configuration that decide its protection level.
+    pub fn safeguards(&self) -> Safeguards {
+        let core = &self.core;
+        let mut links: Vec<LinkName> = Vec::new();
+        for link in self.media.iter().map(Medium::link) {
+            if !links.contains(&link) {
+                links.push(link);
+            }
+        }
+        let slow = self.media.iter().filter(|medium| !keeps_up(medium, core.groups.len(), &core.timing));
+        Safeguards {
+            nodes: core.nodes.len(),
+            timing: core.timing,
+            links,
+            slow_links: slow.map(Medium::link).collect(),
+            expire: self.expire,
+            quorum: core.third.is_some(),
+            fences: core.nodes.len() > 1 && core.nodes.iter().all(|node| core.fenced.contains(node)),
+            groups: core.groups.iter().zip(&self.groups).map(|(core, group)| self.of_group(core, group)).collect(),
+        }
+    }
+
+    fn of_group(&self, settings: &GroupSettings, group: &Group) -> GroupSafeguards {
+        GroupSafeguards {
+            key: settings.key.clone(),
+            nodes: settings.nodes.clone(),
+            interfaces: self.interfaces_of(settings, group).into_iter().map(LinkName::from).collect(),
+            probed: settings.probe == Probing::On,
+            needs_grant: settings.copy.is_some(),
+            storage: storage::of(&group.resources, settings.copy, settings.follows),
+        }
+    }
+
+    /// The interfaces of a group's addresses. Where the files do not tell, the first network of ha.cf is assumed.
+    pub fn interfaces_of(&self, settings: &GroupSettings, group: &Group) -> Vec<String> {
+        if settings.interfaces.is_empty() && group.resources.iter().any(|resource| resource.address().is_some()) {
+            return self.media.iter().find_map(Medium::device).map(str::to_owned).into_iter().collect();
+        }
+        settings.interfaces.clone()
+    }
+}

@@ -1,0 +1,77 @@
+//! Sentences about a protection level, shared by `check`, `status` and `rehearse`.
+//! Not here: the rule (systole-core).
+
+use std::time::Duration;
+use systole_core::level::{Limit, Storage};
+use systole_core::{LinkName, Timing};
+
+/// After deadtime, the cluster has reacted to a killed daemon within this time.
+const REACTED: Duration = Duration::from_secs(5);
+
+/// The promise of a level.
+pub fn means(level: u8) -> &'static str {
+    match level {
+        0 => "a network fault can cause a split brain",
+        1 => "no failure of one cable, switch or link causes a split brain",
+        2 => "no single fault causes a split brain",
+        3 => "no partition causes a split brain",
+        _ => "no partition causes a split brain, and no committed write is lost",
+    }
+}
+
+/// The line of ha.cf that adds a network.
+pub fn line(link: &LinkName) -> String {
+    format!("bcast {}", link.0)
+}
+
+/// The fault that causes a split brain, in the words that `systole plan` takes. `None` from level 2 on.
+pub fn fault(limit: &Limit, timing: &Timing) -> Option<String> {
+    match limit {
+        Limit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
+        Limit::NoExpiry { node, link, .. } | Limit::OutlivesDaemon { node, link: Some(link), .. } => {
+            let seconds = timing.deadtime().saturating_add(REACTED).as_millis().div_ceil(1000);
+            Some(format!("kill-both {node} and after {seconds} silent {}", link.0))
+        }
+        Limit::OutlivesDaemon { node, link: None, .. } => Some(format!("kill-both {node}")),
+        Limit::NoProbe { node, .. } => Some(format!("filter {node}")),
+        _ => None,
+    }
+}
+
+/// The reason why a level is not higher.
+pub fn because(limit: &Limit) -> String {
+    match limit {
+        Limit::SingleLink { group, link } => {
+            format!("if {} fails, no link is left for heartbeats, and both nodes run {group}", link.0)
+        }
+        Limit::NoExpiry { group, node, link } => format!(
+            "if the daemon on {node} is killed, the address of {group} does not expire, and a failure of {} then \
+             starts the group on a second node",
+            link.0
+        ),
+        Limit::OutlivesDaemon { group, node, .. } => format!(
+            "if the daemon on {node} is killed, {group} stays up there beyond deadtime, and no ARP probe keeps a \
+             second node from starting it"
+        ),
+        Limit::NoProbe { group, .. } => {
+            format!("if a firewall drops all heartbeats, no ARP probe keeps both nodes from running {group}")
+        }
+        Limit::NoWitness => "two nodes need a witness to decide a partition".to_owned(),
+        Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
+        Limit::QuorumInactive => "the quorum is not in force".to_owned(),
+        Limit::FenceUntested => "a fence counts only if it passed its test within a day".to_owned(),
+        Limit::UnsafeData { group, storage } => format!("{group} {}", risk(*storage)),
+        Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
+        Limit::None => "this is the highest level".to_owned(),
+    }
+}
+
+fn risk(storage: Storage) -> &'static str {
+    match storage {
+        Storage::None | Storage::Local => "has a database without a replica, which loses writes at each failover",
+        Storage::SharedDisk => "has a shared disk, which needs a tested fence for every node",
+        Storage::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
+        Storage::UnsafeReplica => "may run standalone without a write grant, and then loses committed writes",
+        Storage::Replica => "has a replica, which needs a quorum",
+    }
+}
