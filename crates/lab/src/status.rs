@@ -90,7 +90,7 @@ impl Status {
     /// # Errors
     /// The machine is off, or as [`Status::read`].
     pub fn of(node: &Node) -> Result<Status> {
-        // Without the files the command derives no protection level, which would load the machine that is being measured.
+        // Without the files a released version simulates no protection level, which would load the machine that is being measured.
         let done = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
         Status::read(&serde_json::from_str(&done.out).unwrap_or_default())
     }

@@ -6,6 +6,7 @@ mod files;
 use crate::network::Medium;
 use crate::random::Random;
 use std::time::Duration;
+use systole_core::level::Limit;
 use systole_core::right::CopySettings;
 use systole_core::{
     Failback, GroupId, GroupSettings, LinkName, NodeName, Probing, Retries, Settings, Third, ThirdVoice, Timing,
@@ -40,8 +41,8 @@ pub struct Plan {
     pub icmp: bool,
     /// A fence loses its power together with its machine.
     pub dark_boards: bool,
-    /// Each fence has passed its test within a day.
-    pub fence_tested: bool,
+    /// The limit of the protection level if no rehearsed fault lowers it. It depends on resources, which are not simulated.
+    pub ceiling: Limit,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
     /// The longest silence of a week, in milliseconds, as hands tells it at each start; nothing where no day was observed.
@@ -83,7 +84,7 @@ impl Plan {
             neighbours: true,
             icmp: true,
             dark_boards: false,
-            fence_tested: true,
+            ceiling: Limit::NoWitness,
             clock_errors: vec![0; names.len()],
             worst_gap_ms: None,
         }
@@ -147,37 +148,6 @@ impl Plan {
         plan
     }
 
-    /// The same cluster while some of its media do not work.
-    pub fn without(&self, links: &[LinkName]) -> Plan {
-        let mut plan = self.clone();
-        plan.links.retain(|(link, _)| !links.contains(link));
-        for settings in &mut plan.settings {
-            settings.links.retain(|link| !links.contains(link));
-        }
-        plan
-    }
-
-    /// The same cluster with one group of each kind: what befalls it befalls all of its kind. A node may have a thousand.
-    pub fn of_each_kind(&self) -> Plan {
-        let mut plan = self.clone();
-        for settings in &mut plan.settings {
-            let mut kinds = Vec::new();
-            settings.groups.retain(|group| {
-                let kind = (
-                    group.nodes.clone(),
-                    group.interfaces.clone(),
-                    (group.probe, group.retries, group.once, group.follows, group.copy.map(|copy| copy.risk)),
-                );
-                let new = !kinds.contains(&kind);
-                if new {
-                    kinds.push(kind);
-                }
-                new
-            });
-        }
-        plan
-    }
-
     /// How many nodes.
     pub fn count(&self) -> usize {
         self.settings.len()
@@ -193,12 +163,6 @@ impl Plan {
         self
     }
 
-    /// The same cluster while its third voice does not count.
-    pub fn unwitnessed(mut self) -> Plan {
-        self.settings.iter_mut().for_each(|settings| settings.third = None);
-        self
-    }
-
     pub(crate) fn give_copy(&mut self, group: usize, risk: bool) {
         for group in self.settings.iter_mut().filter_map(|settings| settings.groups.get_mut(group)) {
             (group.copy, group.once) = (Some(CopySettings { id: group.id, risk }), true);
@@ -209,11 +173,6 @@ impl Plan {
     pub(crate) fn give_fences(&mut self, dark_boards: bool) {
         self.settings.iter_mut().for_each(|settings| settings.fenced.clone_from(&settings.nodes));
         self.dark_boards = dark_boards;
-    }
-
-    /// Can every node be switched off?
-    pub(crate) fn is_fenced(&self) -> bool {
-        self.settings.first().is_some_and(|first| first.fenced.len() == self.count())
     }
 
     /// Is there a copy, or a fence?

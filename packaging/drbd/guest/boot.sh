@@ -15,12 +15,6 @@ for card in 0 1 2; do
 done
 stty -F /dev/ttyS2 raw 115200
 nc -ll -p 23 -e /bin/sh &
-# `status` has the protection level derived, which would keep an emulator busy for minutes after each boot.
-while sleep 3; do
-    for process in /proc/[0-9]*; do
-        read -r name <"$process/comm" && [ "$name" = 'systole level' ] && kill -STOP "${process#/proc/}"
-    done
-done 2>/dev/null &
 echo "boot: $node is up"
 while :; do
     if [ -e /etc/ha.d/enabled ]; then

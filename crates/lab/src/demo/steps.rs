@@ -199,9 +199,7 @@ fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
     let status = daemon.wait(PATIENCE)?;
     let status = status.with_context(|| format!("the daemon on {} did not end", member.name()))?;
     let first = member.node.pid()?;
-    // What a `systole status` of ours has begun to reckon is no part of the daemon, and ends by itself.
-    let ours = |name: &str| name == "systole level";
-    let left = member.node.processes()?.into_iter().filter(|p| p.pid != first && !p.zombie && !ours(&p.name));
+    let left = member.node.processes()?.into_iter().filter(|p| p.pid != first && !p.zombie);
     let left: Vec<String> = left.map(|p| p.name).collect();
     if !left.is_empty() || !status.success() {
         report.say(&format!("  {} ended with {status}; still running there: {}", member.name(), left.join(", ")));

@@ -4,7 +4,8 @@
 use super::Plan;
 use crate::network::Medium;
 use std::fmt;
-use systole_config::{Configuration, Diagnostic, Group, Reading, Severity, SourceFile, Sources, Surroundings, read};
+use systole_config::{Configuration, Diagnostic, Reading, Severity, SourceFile, Sources, Surroundings, read};
+use systole_core::level::{Evidence, ceiling};
 use systole_core::{LinkName, Settings};
 
 /// The simulated wires have a key of their own; the third file only has to be there.
@@ -62,14 +63,8 @@ impl Plan {
         }
         let mut core =
             Settings { links: links.iter().map(|(name, _)| name.clone()).collect(), ..configuration.core.clone() };
-        // Of an address whose place is not known, clients are on the first network.
-        if let Some((first, _)) = links.iter().find(|(_, medium)| *medium == Medium::Lan) {
-            let has_address = |group: &Group| group.resources.iter().any(|resource| resource.address().is_some());
-            let placed = core.groups.iter_mut().zip(&configuration.groups);
-            for (settings, _) in placed.filter(|(settings, group)| settings.interfaces.is_empty() && has_address(group))
-            {
-                settings.interfaces.push(first.0.to_string());
-            }
+        for (settings, group) in core.groups.iter_mut().zip(&configuration.groups) {
+            settings.interfaces = configuration.interfaces_of(settings, group);
         }
         let settings = core.nodes.iter().map(|me| Settings { me: me.clone(), ..core.clone() });
         Plan {
@@ -83,7 +78,7 @@ impl Plan {
             neighbours: true,
             icmp: true,
             dark_boards: false,
-            fence_tested: true,
+            ceiling: ceiling(&configuration.safeguards(), &Evidence::default()),
             clock_errors: vec![0; core.nodes.len()],
             worst_gap_ms: None,
         }

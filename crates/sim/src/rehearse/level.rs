@@ -1,5 +1,5 @@
 //! The protection level, derived from what the single faults did, and what would raise it.
-//! Not here: showing it.
+//! Not here: showing it; the rule that `check` and `status` use instead (systole-core).
 
 use super::catalogue::{Incident, Kind};
 use super::telling::span;
@@ -8,9 +8,9 @@ use super::{NeverServed, Stage, TWO_MASTERS_MS, spread};
 use crate::network::Medium;
 use crate::plan::Plan;
 use std::sync::atomic::{AtomicBool, Ordering};
-use systole_core::{GroupSettings, LinkName};
-
-const SINGLE: &str = "no single fault that is modelled makes two owners";
+use systole_config::level as text;
+use systole_core::LinkName;
+use systole_core::level::spare_link;
 
 /// How far the address is safe from two owners.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,51 +44,25 @@ impl Level {
             let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.two_masters());
             guilty.max_by_key(|row| row.doubled_ms())
         };
-        let unguarded = unguarded(plan, rows);
-        let (number, means, row) = if let Some(row) = worst(&[Kind::Path]) {
-            (0, "a single network fault makes two owners", Some(row))
-        } else if let Some(row) = worst(&[Kind::Unwatched]) {
-            (0, "once a daemon has died, a network fault makes two owners", Some(row))
-        } else if let Some(row) = worst(&[Kind::Other, Kind::Planned]) {
-            (1, "no single fault of a path makes two owners", Some(row))
-        } else if let row @ Some(_) = worst(&[Kind::Split]) {
-            (2, SINGLE, row)
-        } else if plan.third().is_none() && !plan.is_fenced() {
-            (2, SINGLE, None)
-        } else if unguarded.is_none() {
-            (4, "no split makes two owners, and no confirmed write is lost", None)
-        } else {
-            (3, "no split makes two owners", None)
+        let classes: [(u8, &[Kind]); 4] =
+            [(0, &[Kind::Path]), (0, &[Kind::Unwatched]), (1, &[Kind::Other, Kind::Planned]), (2, &[Kind::Split])];
+        let guilty = classes.into_iter().find_map(|(number, kinds)| Some((number, worst(kinds)?)));
+        let (number, because) = match (guilty, lost_writes(plan, rows)) {
+            (Some((number, row)), _) => (number, blame(plan, row)),
+            (None, Some(lost)) if plan.ceiling.level() >= 3 => (3, lost),
+            (None, _) => (plan.ceiling.level(), text::because(&plan.ceiling)),
         };
-        let lacks = match (number, plan.count()) {
-            (4, _) => "there is none higher",
-            (3, _) => unguarded.as_deref().unwrap_or_default(),
-            (_, 2) => "it takes a third voice: with all links cut, both nodes serve",
-            _ => "it takes a third voice, which only two or three nodes can have",
-        };
-        let because = row.map_or_else(|| lacks.to_owned(), |row| blame(plan, row));
         let lacks_witness = plan.count() == 2 && plan.third().is_none() && number < 3;
-        Level { number, means, lacks_witness, fault: row.map(|row| row.incident.name.clone()), because }
+        let fault = guilty.map(|(_, row)| row.incident.name.clone());
+        Level { number, means: text::means(number), lacks_witness, fault, because }
     }
 }
 
-/// Why the data are not safe.
-fn unguarded(plan: &Plan, rows: &[Row]) -> Option<String> {
+/// Names the first fault after which a committed write was missing.
+fn lost_writes(plan: &Plan, rows: &[Row]) -> Option<String> {
     let lost = |row: &Row| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
-    let loses = rows.iter().find_map(|row| Some((row, lost(row)?)));
-    let needs_fence = |group: &&GroupSettings| if group.copy.is_some() { plan.third().is_none() } else { group.once };
-    let fenced = plan.is_fenced() && plan.fence_tested;
-    if let Some((row, group)) = loses {
-        Some(format!("when {}, {} loses confirmed writes", row.incident.what, plan.groups()[group].key))
-    } else if let Some(group) = plan.groups().iter().find(|group| group.copy.is_some_and(|copy| copy.risk)) {
-        Some(format!("{} may go on alone without a right", group.key))
-    } else if plan.is_fenced() && !fenced && (plan.third().is_none() || plan.groups().iter().any(|g| needs_fence(&g))) {
-        Some("a fence counts only if it was tested within a day".to_owned())
-    } else if let Some(group) = plan.groups().iter().find(needs_fence).filter(|_| !fenced) {
-        Some(format!("{} has data, and neither a copy of them nor a fence for each node", group.key))
-    } else {
-        (!plan.guards_data()).then(|| "data are safe only with synchronous copies or a fence".to_owned())
-    }
+    let (row, group) = rows.iter().find_map(|row| Some((row, lost(row)?)))?;
+    Some(format!("when {}, {} loses committed writes", row.incident.what, plan.groups()[group].key))
 }
 
 /// Those that are played first: where one of them makes two owners, the others do not matter.
@@ -117,7 +91,7 @@ impl Stage {
         Level::of(self.plan(), &rows)
     }
 
-    /// The number alone, up to 3, as quickly as it can be had: nothing more is played once it is sure.
+    /// The number alone, as quickly as it can be had: nothing more is played once it is sure, and lost writes are not looked for.
     pub fn level_number(&self, jobs: usize) -> u8 {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
         let (splits, others): (Vec<Incident>, Vec<Incident>) = others.into_iter().partition(|i| i.kind == Kind::Split);
@@ -125,10 +99,10 @@ impl Stage {
             0
         } else if self.any_doubles(&others, jobs) {
             1
-        } else if splits.is_empty() || self.any_doubles(&splits, jobs) {
+        } else if self.any_doubles(&splits, jobs) {
             2
         } else {
-            3
+            self.plan().ceiling.level()
         }
     }
 
@@ -172,14 +146,11 @@ pub fn proposal(plan: &Plan, level: &Level, jobs: usize) -> Result<Option<Propos
     Ok(None)
 }
 
-/// The line that makes it, and the link: a second network, which rented machines can have, too. It is called as the one that is there,
-/// with the next number.
+/// The line that adds a second network, which rented machines can have too, and its link.
 pub(super) fn another_medium(plan: &Plan) -> (String, (LinkName, Medium)) {
-    let has = |name: &str| plan.links.iter().any(|(link, _)| &*link.0 == name);
-    let last = plan.links.iter().rfind(|(_, medium)| *medium == Medium::Lan).map_or("", |(link, _)| &*link.0);
-    let stem = last.trim_end_matches(|c: char| c.is_ascii_digit());
-    let number = last.get(stem.len()..).and_then(|number| number.parse::<u32>().ok());
-    let (stem, next) = number.map_or(("eth", 0), |number| (stem, number.saturating_add(1)));
-    let free = (next..).map(|n| format!("{stem}{n}")).find(|name| !has(name)).unwrap_or_default();
-    (format!("bcast {free}"), (LinkName(free.into()), Medium::Lan))
+    let link = spare_link(&plan.links.iter().map(|(link, _)| link.clone()).collect::<Vec<_>>());
+    (text::line(&link), (link, Medium::Lan))
 }
+
+#[cfg(test)]
+mod tests;

@@ -161,9 +161,6 @@ enum Command {
     ///
     /// Exit status: 0 stopped, 1 it could not run, 6 the files are wrong, 78 there are none yet, at a boot.
     Daemon(daemon::DaemonArgs),
-    /// Derive the protection level that `status` shows, and keep it
-    #[command(hide = true)]
-    Level,
     /// Run what heart starts beside itself
     #[command(hide = true)]
     Hands,
@@ -177,7 +174,7 @@ pub fn main() -> ExitCode {
     let CommandLine { paths, command } = CommandLine::parse();
     let paths = match command {
         // What the daemon itself is told is where its files are; the two look also where those of the next one are.
-        Command::Daemon(_) | Command::Level | Command::Hands | Command::Definitions => paths,
+        Command::Daemon(_) | Command::Hands | Command::Definitions => paths,
         Command::Restart(_) | Command::Reload(_) => paths,
         Command::Witness(ref arguments) if arguments.serves() => paths,
         _ => directories::of_daemon(paths),
@@ -210,7 +207,6 @@ pub fn main() -> ExitCode {
         Command::Plan(arguments) => rehearse::situation::run(&arguments, &paths),
         Command::Rehearse(arguments) => rehearse::run(&arguments, &paths),
         Command::Daemon(arguments) => daemon::run(&arguments, &paths),
-        Command::Level => rehearse::level::run(&paths),
         Command::Hands => hands::main(),
         Command::Definitions => definitions::run(),
     }

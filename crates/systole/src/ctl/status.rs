@@ -55,8 +55,7 @@ fn level(seen: &Seen, paths: &Paths) -> Result<ProtectionLevel, String> {
     let level = match (&seen.level, &seen.no_level) {
         (Some(level), _) => Ok(level.clone()),
         (None, Some(why)) => Err(clean(why, 1000)),
-        _ if seen.version.as_deref() != Some(crate::VERSION) => of_files(paths, Faults::of(&seen.status, &seen.found)),
-        _ => return Err("Protection level: being derived from the files; ask again later".into()),
+        _ => of_files(paths, &seen.status.node, Faults::of(&seen.status, &seen.found, &seen.fences)),
     };
     level.map_err(|why| format!("Protection level not derived: {why}"))
 }

@@ -12,7 +12,6 @@ use super::decisions::Decisions;
 use super::fence::Tested;
 use super::found::Picture;
 use super::keys::Proves;
-use super::level::Leveller;
 use super::notices::Ways;
 use super::page::Serving;
 use super::work::Report;
@@ -25,6 +24,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use systole_core::level::Safeguards;
 use systole_core::{Answer, NodeName};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
@@ -49,7 +49,8 @@ pub struct Beside {
     pub ways: Option<Ways>,
     /// For `systole why`.
     pub decisions: Option<Arc<Decisions>>,
-    pub level: Option<Leveller>,
+    /// For the protection level.
+    pub safeguards: Option<Arc<Safeguards>>,
     /// By which words people call a group, and its key.
     pub called: Arc<BTreeMap<String, String>>,
     /// By key, the name that a group was given.
@@ -69,7 +70,7 @@ impl Beside {
             comparing: None,
             ways: None,
             decisions: None,
-            level: None,
+            safeguards: None,
             called: Arc::default(),
             names: Arc::default(),
             nodes: Arc::new([]),

@@ -28,8 +28,7 @@ mod inbox;
 mod keeping;
 pub mod keys;
 mod last_words;
-pub mod level;
-mod lock;
+pub mod lock;
 mod memory;
 pub mod news;
 pub mod notices;
@@ -117,7 +116,7 @@ fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
         comparing: Some(Arc::clone(&inbox.comparing)),
         ways: Some(inbox.notices.ways()),
         decisions: Some(Arc::clone(&inbox.decisions)),
-        level: Some(level::Leveller::new(begin)),
+        safeguards: Some(Arc::new(begin.configuration.safeguards())),
         called: Arc::new(systole_config::called(&begin.configuration.groups)),
         names: Arc::new(
             begin.configuration.groups.iter().filter_map(|g| Some((g.key.clone(), g.name.clone()?))).collect(),

@@ -1,9 +1,13 @@
 //! The protection level of a running node, and the faults that lower it.
-//! Not here: deriving it (ctl/rehearse/level), keeping it (hands/level).
+//! Not here: the rule (systole-core), its sentences (systole-config).
 
+use super::fencing::Fencing;
 use super::finding::Found;
+use crate::text::clean;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
+use systole_config::level as text;
+use systole_core::level::{Evidence, Raise, Safeguards, level};
 use systole_core::{LinkName, Rule, Status};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +59,59 @@ pub struct Faults {
     pub fence_untested: bool,
 }
 
+impl ProtectionLevel {
+    /// The level that the configuration allows, and what the faults leave of it. `None` for a configuration without links.
+    pub fn of(safeguards: &Safeguards, faults: Faults) -> Option<ProtectionLevel> {
+        let whole = level(safeguards, &Evidence::default())?;
+        // With no link at all no level means anything, and status says that already.
+        let now = level(safeguards, &faults.evidence()).filter(|_| faults != Faults::default()).map(|now| Now {
+            level: now.number(),
+            means: text::means(now.number()).to_owned(),
+            missing: text::because(&now.limit),
+            faults,
+        });
+        let derived = Derived {
+            level: whole.number(),
+            means: text::means(whole.number()).to_owned(),
+            missing: text::because(&whole.limit) + &whole.raise.as_ref().map(would_help).unwrap_or_default(),
+            now,
+        };
+        Some(ProtectionLevel { number: derived.in_force(), text: line(&derived), detail: Some(derived) })
+    }
+}
+
+fn would_help(Raise { link, expire, level }: &Raise) -> String {
+    let link = link.as_ref().map(|link| format!("`{}`", text::line(link)));
+    let expire = expire.then(|| "`#@ expire on`".to_owned());
+    let both: Vec<String> = expire.into_iter().chain(link).collect();
+    format!("; {} in ha.cf of all nodes gives {level}", both.join(" and "))
+}
+
+/// Some lines for people: first what holds now.
+fn line(Derived { level, means, missing, now }: &Derived) -> String {
+    let lack = |level: u8, missing: &str| match level {
+        4 => String::new(),
+        _ => format!("\n  missing for {}: {}", level + 1, clean(missing, 1000)),
+    };
+    let more = "(more: systole rehearse)";
+    match now {
+        Some(now) if now.level < *level => {
+            let text = format!("Protection level {} of 4, as {}: {}", now.level, now.faults.because(), now.means);
+            let fixed = format!("\n  once that is fixed: {level}, {means} {more}");
+            text + &lack(now.level, &now.missing) + &fixed
+        }
+        // Another line of defence holds the number.
+        Some(now) => {
+            let worse =
+                if missing.starts_with(&now.missing) { "" } else { &format!(", but {}", clean(&now.missing, 1000)) };
+            let text =
+                format!("Protection level {level} of 4: {means}\n  still {level} while {}", now.faults.because());
+            text + worse + &lack(*level, missing) + " " + more
+        }
+        None => format!("Protection level {level} of 4: {means}{} {more}", lack(*level, missing)),
+    }
+}
+
 impl Derived {
     /// The level that holds in this moment.
     pub fn in_force(&self) -> u8 {
@@ -63,13 +120,23 @@ impl Derived {
 }
 
 impl Faults {
-    pub fn of(status: &Status, found: &Found) -> Faults {
+    pub fn of(status: &Status, found: &Found, fences: &[Fencing]) -> Faults {
         let heard = || status.nodes.iter().filter(|node| !node.me && node.links.iter().any(|link| link.up));
         let silent = |name| heard().flat_map(|node| &node.links).any(|link| !link.up && &link.link == name);
         let idle = status.media.iter().filter(|medium| !medium.open || silent(&medium.link));
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
         let unwitnessed = status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
-        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed, fence_untested: false }
+        let fence_untested = !fences.is_empty() && !Fencing::is_tested(fences);
+        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed, fence_untested }
+    }
+
+    fn evidence(&self) -> Evidence {
+        Evidence {
+            failed_links: self.without.clone(),
+            expiry_failed: !self.fixed.is_empty(),
+            quorum_inactive: self.unwitnessed,
+            fence_untested: self.fence_untested,
+        }
     }
 
     pub fn because(&self) -> String {

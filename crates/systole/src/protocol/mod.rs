@@ -93,10 +93,10 @@ pub struct Told {
     pub history: Option<BTreeMap<NodeName, StoryOf>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notified: Option<Vec<Delivered>>,
-    /// Where it was asked for, and is known already.
+    /// Where it was asked for. Earlier daemons leave it out until they have simulated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
-    /// Why no level can be derived.
+    /// From earlier daemons: why their simulation found no level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_level: Option<String>,
     /// Beside the decisions: by which words people call a group, and its key.

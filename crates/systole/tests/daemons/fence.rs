@@ -183,9 +183,8 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
         assert!(code == Some(expected) && said.contains(text) && rack.switched.is_empty(), "{words}: {said}");
     }
     rack.wait("a good test", |rack| fence(&rack.pair.alpha)["tested_ms"].is_u64());
-    // By `check`: the daemon derives the level with a low priority, which a busy machine starves.
     let (_, checked) = rack.systole("check");
-    assert!(checked.contains("Protection level 4 of 4"), "{checked}");
+    assert!(checked.contains("they raise the level for shared disks only"), "{checked}");
     let (code, said) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && said.contains("has fallen silent"), "{said}");
     // The daemon of alpha may have switched it off too, because it fell silent.

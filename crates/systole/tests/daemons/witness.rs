@@ -107,7 +107,7 @@ fn output(member: &Member, words: &[&str]) -> (Option<i32>, String) {
 fn with_a_machine_no_split_makes_two_owners() {
     let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
     shows(&pair, &pair.alpha, 0, "Voices: two of three decide beta node counts nobody out");
-    says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no split makes two owners");
+    says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
     shows(&pair, &pi, 0, "This machine is a witness: it hears every node");
     says(&pi, &["standby"], 1, "this machine is a witness, and no node");
     no_split_makes_two_owners(&pair);

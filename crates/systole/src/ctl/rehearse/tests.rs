@@ -96,17 +96,18 @@ fn a_group_with_a_name_is_told_by_it() {
 }
 
 fn in_force(status: &systole_core::Status, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
-    level::of_files(paths, Faults { fixed: fixed.to_vec(), ..Faults::of(status, &Default::default()) }).unwrap()
+    let faults = Faults { fixed: fixed.to_vec(), ..Faults::of(status, &Default::default(), &[]) };
+    level::of_files(paths, &status.node, faults).unwrap()
 }
 
 #[test]
-fn the_level_in_force_is_derived_once_and_follows_the_links() {
+fn the_level_in_force_follows_the_links() {
     let root = directory("bcast eth0\nserial /dev/ttyS0\n", "alpha IPaddr2::192.168.1.236/24/eth0:0\n");
     let mut status = samples::status();
     let found = |status: &systole_core::Status| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
-    assert!(derived.missing.contains("it takes a third voice"), "{}", derived.missing);
+    assert!(derived.missing.contains("need a witness"), "{}", derived.missing);
     // What is left when one of two media does not work: as if it were not in the files.
     let serial = systole_core::LinkName("/dev/ttyS0".into());
     for part in 0..2 {
@@ -120,25 +121,21 @@ fn the_level_in_force_is_derived_once_and_follows_the_links() {
         let now = found(&lame).unwrap().now.unwrap();
         assert_eq!((now.level, now.faults.without, now.faults.fixed), (0, vec![serial.clone()], vec![]), "{part}");
         let line = in_force(&lame, &[], &paths(root.path())).text;
+        assert!(line.starts_with("Protection level 0 of 4, as /dev/ttyS0 does not work: a network fault"), "{line}");
         assert!(
-            line.starts_with("Protection level 0 of 4, as /dev/ttyS0 does not work: a single network fault"),
-            "{line}"
-        );
-        assert!(
-            line.contains("missing for 1: when")
+            line.contains("missing for 1: if eth0 fails")
                 && !line.contains("ha.cf")
-                && line.contains("once that is mended: 2, no single"),
+                && line.contains("once that is fixed: 2, no single"),
             "{line}"
         );
     }
     // A dead node says nothing about the links to it.
     status.nodes.iter_mut().flat_map(|node| &mut node.links).for_each(|link| link.up = false);
     assert_eq!(found(&status).unwrap().now, None);
-    let kept = fs::read_to_string(root.path().join("level")).unwrap();
-    fs::write(root.path().join("level"), kept.replace("\"level\":2", "\"level\":3")).unwrap();
-    assert_eq!(found(&status).unwrap().level, 3, "it is read, not derived");
     fs::remove_file(root.path().join("ha.cf")).unwrap();
-    assert!(level::of_files(&paths(root.path()), Faults::default()).unwrap_err().contains("cannot be read"));
+    assert!(
+        level::of_files(&paths(root.path()), &status.node, Faults::default()).unwrap_err().contains("cannot be read")
+    );
 }
 
 #[test]
@@ -161,10 +158,10 @@ fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
     let root = pair(MEDIA);
     let text = in_force(&samples::status(), &[address], &paths(root.path())).text;
     let expected = "\
-Protection level 0 of 4, as 192.168.1.236 does not expire: once a daemon has died, a network fault makes two owners
-  missing for 1: when nothing passes on eth0 after both processes of alpha were killed, both nodes hold \
-IPaddr2::192.168.1.236/24/eth0:0 until it is mended
-  once that is mended: 2, no single fault that is modelled makes two owners (more: systole rehearse)";
+Protection level 0 of 4, as 192.168.1.236 does not expire: a network fault can cause a split brain
+  missing for 1: if the daemon on alpha is killed, the address of IPaddr2::192.168.1.236/24/eth0:0 does not expire, \
+and a failure of eth0 then starts the group on a second node
+  once that is fixed: 2, no single fault causes a split brain (more: systole rehearse)";
     assert_eq!(text, expected);
 }
 
@@ -177,23 +174,25 @@ fn check_says_what_expire_off_costs() {
     // Not the interfaces and ports of the machine that runs this.
     let around = Surroundings { uname: "alpha".into(), my_uid: around.my_uid, ..Surroundings::default() };
     let text = level::for_people(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
-    assert!(text.starts_with("Protection level 0 of 4: once a daemon has died, a network fault"), "{text}");
-    assert!(text.contains("Not 1: when nothing passes on eth0 after both processes of alpha were killed"), "{text}");
+    assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
+    assert!(text.contains("Not 1: if the daemon on alpha is killed, the address of"), "{text}");
     assert!(text.contains("To raise it: addresses that expire (`#@ expire on`"), "{text}");
 }
 
 #[test]
-fn many_groups_of_a_kind_take_no_longer_than_one() {
-    let mut haresources = String::from("beta IPaddr2::192.168.2.1/24/eth0\n");
-    for n in 1..=300 {
-        haresources.push_str(&format!("alpha IPaddr2::192.168.{}.{}/24/eth0:0\n", 3 + n / 200, n % 200 + 1));
-    }
-    let root = directory("bcast eth0\nserial /dev/ttyS0\n", &haresources);
-    let whole = plan(&paths(root.path())).unwrap();
-    let kinds: Vec<String> = whole.of_each_kind().groups().iter().map(|group| group.nodes[0].to_string()).collect();
-    assert_eq!(kinds, ["beta", "alpha"]);
-    let status = samples::status();
-    assert_eq!(in_force(&status, &[], &paths(root.path())).detail.unwrap().level, 2);
+fn check_and_rehearse_print_the_same_level_for_programs() {
+    let root = pair("bcast eth0\n");
+    let stage = stage(&paths(root.path()), "").unwrap();
+    let (sources, around) = surroundings::gather(&paths(root.path()));
+    let (sources, around) = anywhere(sources, around);
+    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..around });
+    let mut checked = level::for_programs(&reading.configuration.unwrap(), &Default::default()).unwrap();
+    let found = rehearse(stage, Some("silent eth0"));
+    let level = Level::of(found.stage.plan(), &found.rows);
+    let raise = Proposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
+    // Only a rehearsal knows how long a split brain lasts.
+    checked["because"] = level.because.as_str().into();
+    assert_eq!(checked, json::level(&level, Some(&raise)));
 }
 
 #[test]

@@ -4,8 +4,8 @@
 use super::Beside;
 use crate::hands::asks::{Known, Request};
 use crate::protocol::decision::OfGroup;
-use crate::protocol::level::Faults;
-use crate::protocol::{Fencing, Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
+use crate::protocol::level::{Faults, ProtectionLevel};
+use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Want, Wanted, lines, meant, refused, understand};
 use crate::time::ms;
 use std::io;
 use std::time::Duration;
@@ -18,8 +18,6 @@ use tokio::sync::{oneshot, watch};
 
 /// A heart that does not answer a status within this time is shown by its last one.
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
-/// Enough to derive the protection level with the times of the tutorial.
-const LEVEL_WITHIN: Duration = Duration::from_secs(1);
 /// A client that says nothing, or does not take its answer, for this long is dropped.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -42,18 +40,17 @@ impl Desk {
         Desk { beside, ..self }
     }
 
-    /// A status with what hands knows beside it. `level`: how long to wait for the protection level, if that is wanted.
-    async fn told(&self, reply: Reply, level: Option<Duration>) -> Told {
+    /// A status with what hands knows beside it, and with the protection level if that is wanted.
+    fn told(&self, reply: Reply, with_level: bool) -> Told {
         let Answer::Status(status) = &reply.answer else { return Told::alone(reply) };
         let found = self.beside.found.borrow().told();
         let fences = self.beside.fences.told();
-        let fence_untested = !fences.is_empty() && !Fencing::is_tested(&fences);
-        let faults = Faults { fence_untested, ..Faults::of(status, &found) };
-        let level = async { self.beside.level.as_ref()?.level(faults, level?).await }.await;
-        let (level, no_level) = (level.clone().and_then(Result::ok), level.and_then(Result::err));
+        let safeguards = self.beside.safeguards.as_ref().filter(|_| with_level);
+        let level =
+            safeguards.and_then(|safeguards| ProtectionLevel::of(safeguards, Faults::of(status, &found, &fences)));
         let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
         let version = Some(crate::VERSION.to_owned());
-        Told { protection, found, fences, level, no_level, version, ..Told::alone(reply) }
+        Told { protection, found, fences, level, version, ..Told::alone(reply) }
     }
 
     /// A group by its key, however it was called, and a node by its whole name.
@@ -128,14 +125,9 @@ async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWri
     let be_root = |to| refuse(format!("user {} may read the status; {to}, be root (sudo)", peer.uid()));
     let beside = &desk.beside;
     Some(match question.wanted {
-        Wanted::Ask(Ask::Status) => {
-            desk.told(reply(Ask::Status, peer, desk, client).await?, question.level.then_some(LEVEL_WITHIN)).await
-        }
+        Wanted::Ask(Ask::Status) => desk.told(reply(Ask::Status, peer, desk, client).await?, question.level),
         Wanted::Explain(_) => {
-            // The page asks again in a moment, and has no time to wait.
-            let told = desk
-                .told(reply(Ask::Status, peer, desk, client).await?, question.level.then_some(Duration::ZERO))
-                .await;
+            let told = desk.told(reply(Ask::Status, peer, desk, client).await?, question.level);
             let mut decisions = beside.decisions.as_ref().map(|decisions| decisions.all());
             if !may_act(peer) {
                 decisions.iter_mut().flatten().for_each(OfGroup::hide_arguments);

@@ -22,7 +22,6 @@ pub struct Usage {
 
 impl Usage {
     pub fn of(member: &Member) -> Usage {
-        // What `status` left behind to derive a protection level is none of them.
         let is_ours = |line: &str| line.starts_with("systoled") || line.ends_with(" hands");
         let ours = member.node.processes().unwrap().into_iter().filter(|p| !p.zombie && is_ours(&p.line));
         let places: Vec<_> = ours.map(|process| Path::new("/proc").join(process.pid.to_string())).collect();

@@ -1,0 +1,107 @@
+//! The rule for the protection level against the rehearsal, on generated configurations. The two must agree, except that the
+//! rule may be lower where the files have something [`Uncounted`](files::Uncounted).
+//! Not here: evidence, and which storage needs which safeguard for level 4 (the tests of the rule).
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod files;
+
+use super::*;
+use crate::script::{Act, Step, Trouble};
+use files::Files;
+use std::collections::BTreeSet;
+use systole_core::level::{Evidence, Raise, level};
+
+const SEEDS: u64 = 60;
+/// With `EVERY_SEED` in the environment.
+const ALL_SEEDS: u64 = 400;
+
+fn stage(files: &Files) -> Stage {
+    Stage::set(Plan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
+}
+
+/// The catalogue has partitions only where there is a quorum. A fence that stands in for one must survive them too.
+fn incidents(stage: &Stage) -> Vec<Incident> {
+    let mut all = stage.catalogue();
+    if stage.plan().third().is_none() && stage.plan().ceiling.level() > 2 {
+        let acts = vec![Step { at_ms: 0, act: Act::Trouble { trouble: Trouble::Alone { node: 0 }, ms: None } }];
+        all.push(Incident {
+            name: "partition".into(),
+            what: "partition".into(),
+            kind: Kind::Split,
+            acts,
+            lasts_ms: None,
+        });
+    }
+    all.sort_by_key(|incident| incident.kind);
+    all
+}
+
+/// Plays each fault once instead of at several moments, which leaves time for more configurations.
+fn rehearsed(stage: &Stage, seed: u64) -> Level {
+    let mut rows = Vec::new();
+    for incident in incidents(stage) {
+        let row = Row { runs: vec![stage.play(&incident, seed)], incident };
+        let decides = row.two_masters();
+        rows.push(row);
+        if decides {
+            break;
+        }
+    }
+    Level::of(stage.plan(), &rows)
+}
+
+/// Writes each possible change into ha.cf, the smallest first, and returns the first that helps in the rehearsal.
+fn rehearsed_raise(files: &Files, seed: u64) -> Option<Raise> {
+    let safeguards = files.read().safeguards();
+    let spare = spare_link(&safeguards.links);
+    let changes = [(None, true), (Some(spare.clone()), false), (Some(spare), true)];
+    changes.into_iter().filter(|(_, expire)| !(*expire && safeguards.expire)).find_map(|(link, expire)| {
+        let mut better = files.clone();
+        if expire {
+            better.ha_cf = better.ha_cf.replace("#@ expire off", "#@ expire on");
+        }
+        better.ha_cf.extend(link.iter().map(|link| text::line(link) + "\n"));
+        let level = rehearsed(&stage(&better), seed).number;
+        (level > 0).then_some(Raise { link, expire, level })
+    })
+}
+
+/// The level on which both agree, or `None` if the files are a deliberate exception.
+fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
+    let files = Files::drawn(seed);
+    let (safeguards, stage) = (files.read().safeguards(), stage(&files));
+    let (rule, found) = (level(&safeguards, &Evidence::default()).unwrap(), rehearsed(&stage, seed));
+    let differ = |what: String| Err(format!("seed {seed}: {what}\nrule: {rule:?}\nrehearsal: {found:?}{files}"));
+    if let Some(uncounted) = files.uncounted {
+        return if rule.number() <= found.number { Ok(None) } else { differ(format!("too high with {uncounted:?}")) };
+    }
+    if rule.number() != found.number {
+        return differ("the levels differ".into());
+    }
+    let fault = text::fault(&rule.limit, &safeguards.timing);
+    let is_guilty = |fault: &String| {
+        let (name, acts) = stage.read(fault).unwrap();
+        stage.situation(name, acts).two_masters()
+    };
+    if fault.iter().any(is_guilty) != (found.number < 2) {
+        return differ(format!("the limiting fault {fault:?} causes no split brain"));
+    }
+    let raise = if found.number == 0 { rehearsed_raise(&files, seed) } else { None };
+    if rule.raise != raise {
+        return differ(format!("the rehearsal proposes {raise:?}"));
+    }
+    Ok(Some((found.number, raise.is_some())))
+}
+
+#[test]
+fn the_rule_agrees_with_the_rehearsal() {
+    let seeds = if std::env::var_os("EVERY_SEED").is_some() { ALL_SEEDS } else { SEEDS };
+    let results: Vec<_> = (0..seeds).map(compare).collect();
+    let differences: Vec<&str> =
+        results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
+    // Every level, level 0 with and without a proposal, and a deliberate exception.
+    let expected =
+        [None, Some((0, false)), Some((0, true))].into_iter().chain((1..=4).map(|level| Some((level, false))));
+    assert_eq!(results.into_iter().flatten().collect::<BTreeSet<_>>(), expected.collect());
+}

@@ -1,0 +1,148 @@
+//! Configuration files drawn from a seed, for the comparison of the rule with the rehearsal.
+//! Not here: the comparison (tests.rs).
+
+use crate::random::Random;
+use systole_config::{Configuration, SourceFile, Sources, Surroundings, read};
+
+const NODES: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
+/// Address lifetimes that end well before deadtime, just before it, and after it; and times that allow no lifetime.
+const TIMINGS: [&str; 10] = [
+    "#@ profile tutorial",
+    "#@ profile tutorial",
+    "#@ profile default",
+    "keepalive 500ms\ndeadtime 5",
+    "keepalive 1\ndeadtime 3",
+    "keepalive 2\ndeadtime 5",
+    "keepalive 700ms\ndeadtime 1500ms",
+    "keepalive 300ms\ndeadtime 1",
+    "keepalive 100ms\ndeadtime 400ms",
+    FAST,
+];
+/// The times of `#@ profile fast`, which itself refuses a single link.
+const FAST: &str = "keepalive 10ms\ndeadtime 30ms";
+const NETWORKS: [&str; 4] =
+    ["bcast DEV", "ucast DEV 192.0.2.2", "mcast DEV 239.0.0.1 694 1 0", "ucast6 DEV 2001:db8::2"];
+const WITNESSES: [&str; 3] = ["#@ witness pi", "#@ witness dir:/mnt/nas", "#@ witness ssh:ha@nas/srv/witness"];
+const OPTIONS: [(&str, u64); 8] = [
+    ("#@ expire off", 200),
+    ("#@ fastdead off", 200),
+    ("#@ outside off", 200),
+    ("ping 192.0.2.250", 200),
+    ("#@ probe off", 150),
+    ("#@ probe warn", 100),
+    ("auto_failback off", 400),
+    ("#@ fastdead 300ms", 100),
+];
+
+/// Something that helps in the rehearsal, and that the rule deliberately does not count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Uncounted {
+    /// A fence raises the level for shared disks only.
+    FencesWithoutDisk,
+    /// The rehearsal starts with each group on its home node, so it misses that the other node has no fence.
+    OneFence,
+    /// The simulated application never has two leaders. Nothing is known of the real one.
+    Leader,
+    /// A serial link that is too slow for deadtime still carries some heartbeats.
+    SlowLink,
+    /// The simulated kernel removes an address 1 s late, and the rule allows for 1.3 s.
+    LateExpiry,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Files {
+    pub(super) ha_cf: String,
+    haresources: String,
+    pub(super) uncounted: Option<Uncounted>,
+}
+
+fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.index(choices.len())]
+}
+
+fn fences(nodes: &[&str]) -> String {
+    nodes.iter().map(|node| format!("#@ fence {node} fence_redfish ip=192.0.2.9\n")).collect()
+}
+
+impl Files {
+    pub(super) fn drawn(seed: u64) -> Files {
+        let random = &mut Random::new(seed);
+        let nodes = &NODES[..pick(random, &[2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5])];
+        let pair = nodes.len() == 2;
+        let timing = pick(random, &TIMINGS);
+        let baud = if timing.starts_with("#@ profile") { 19_200 } else { 460_800 };
+        let mut lines = vec![format!("node {}\n{timing}\nbaud {baud}", nodes.join(" "))];
+        let devices = pick(random, &["eth0", "eth0", "eth1", "eth0 eth1", "eth0 eth1", "eth1 eth2", "eth0 tty", "tty"]);
+        for device in devices.split(' ') {
+            let kind = if device == "tty" && pair { "serial /dev/ttyS0" } else { pick(random, &NETWORKS) };
+            lines.push(kind.replace("DEV", device));
+        }
+        if pair && random.chance(400) {
+            lines.push(pick(random, &WITNESSES).to_owned());
+        }
+        lines.extend(OPTIONS.iter().filter(|(_, chance)| random.chance(*chance)).map(|(line, _)| (*line).to_owned()));
+        let haresources: String = (0..pick(random, &[1, 1, 2])).map(|number| group(random, number, nodes)).collect();
+        let mut files = Files { ha_cf: lines.join("\n") + "\n", haresources, uncounted: None };
+        if files.has_shared_disk() && random.chance(600) {
+            files.ha_cf += &fences(nodes);
+        } else if pair && random.chance(200) {
+            files.add_uncounted(random);
+        }
+        files
+    }
+
+    fn has_shared_disk(&self) -> bool {
+        self.haresources.contains("Filesystem")
+    }
+
+    fn add_uncounted(&mut self, random: &mut Random) {
+        use Uncounted::{FencesWithoutDisk, LateExpiry, Leader, OneFence, SlowLink};
+        let uncounted = pick(random, &[FencesWithoutDisk, OneFence, Leader, SlowLink, LateExpiry]);
+        match uncounted {
+            FencesWithoutDisk if !self.has_shared_disk() => self.ha_cf += &fences(&NODES[..2]),
+            OneFence => self.ha_cf += &fences(&NODES[..1]),
+            Leader => self.haresources += "ada 192.0.2.99/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n",
+            SlowLink => self.ha_cf += "keepalive 300ms\ndeadtime 1\nbaud 4800\nserial /dev/ttyS1\n",
+            LateExpiry => self.ha_cf += "keepalive 300ms\ndeadtime 1700ms\n#@ probe off\n",
+            FencesWithoutDisk => return,
+        }
+        self.uncounted = Some(uncounted);
+    }
+
+    pub(super) fn read(&self) -> Configuration {
+        let file = |name: &str, text: &str| {
+            Ok(SourceFile { path: name.into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 })
+        };
+        let sources = Sources {
+            ha_cf: file("ha.cf", &self.ha_cf),
+            haresources: file("haresources", &self.haresources),
+            authkeys: file("authkeys", "auth 1\n1 sha1 a-key-that-protects-nothing\n"),
+        };
+        let mut around = Surroundings { uname: NODES[0].into(), ..Surroundings::default() };
+        let script = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
+        around.catalogue.shipped = ["drbd", "drbddisk", "Filesystem", "mysql", "job"].map(script).into();
+        around.catalogue.copies = [script("drbd").1].into();
+        let reading = read(&sources, &around);
+        reading.configuration.unwrap_or_else(|| panic!("{self}{:#?}", reading.diagnostics))
+    }
+}
+
+/// One line of haresources, with its options.
+fn group(random: &mut Random, number: usize, nodes: &[&str]) -> String {
+    let addresses =
+        ["192.0.2.1N/24/eth0", "192.0.2.1N/24/eth0", "192.0.2.1N", "192.0.2.1N/24/eth0 198.51.100.1N/24/eth1"];
+    let first = if random.chance(120) { "job::N" } else { pick(random, &addresses) };
+    let data =
+        ["", "", "mysql::N", "Filesystem::/dev/sdN::/srv/N::ext4", "Filesystem::nas:/N::/srv/N::nfs", "drbddisk::rN"];
+    let replicas = ["drbd::rN", "drbd::rN", "drbd::rN\n#@ drbd: alone=yes"];
+    let data = if nodes.len() == 2 && random.chance(250) { pick(random, &replicas) } else { pick(random, &data) };
+    let home = pick(random, nodes);
+    let pinned = if !data.contains("drbd") && random.chance(60) { format!("#@ nodes={home}\n") } else { String::new() };
+    format!("{home} {first} {data}\n{pinned}").replace('N', &number.to_string())
+}
+
+impl std::fmt::Display for Files {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "\n{}\n{}", self.ha_cf, self.haresources)
+    }
+}
