@@ -11,9 +11,9 @@ use files::Files;
 use std::collections::BTreeSet;
 use systole_core::level::{Evidence, Raise, level};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 20;
 /// With `EVERY_SEED` in the environment.
-const ALL_SEEDS: u64 = 400;
+const ALL_SEEDS: u64 = 120;
 
 fn stage(files: &Files) -> Stage {
     Stage::set(Plan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))

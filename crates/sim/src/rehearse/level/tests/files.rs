@@ -102,7 +102,7 @@ impl Files {
             FencesWithoutDisk if !self.has_shared_disk() => self.ha_cf += &fences(&NODES[..2]),
             OneFence => self.ha_cf += &fences(&NODES[..1]),
             Leader => self.haresources += "ada 192.0.2.99/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n",
-            SlowLink => self.ha_cf += "keepalive 300ms\ndeadtime 1\nbaud 4800\nserial /dev/ttyS1\n",
+            SlowLink => self.ha_cf += "keepalive 200ms\ndeadtime 600ms\nbaud 9600\nserial /dev/ttyS1\n",
             LateExpiry => self.ha_cf += "keepalive 300ms\ndeadtime 1700ms\n#@ probe off\n",
             FencesWithoutDisk => return,
         }
