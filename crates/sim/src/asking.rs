@@ -72,6 +72,7 @@ impl World {
     }
 
     fn end_round(&mut self, round: &Round, wire: Wire) {
+        self.idle.note_probe(round.node, round.group, wire != Wire::Silent, self.now);
         let silent = &mut self.oracle.watches[round.node].silent_wire;
         if wire == Wire::Silent {
             silent.insert(round.group);

@@ -14,6 +14,7 @@ const OUTPUTS_MAX: usize = 10_000;
 impl World {
     /// Gives heart an input, now or when it runs again.
     pub(crate) fn input(&mut self, index: usize, input: Input) {
+        self.idle.note_input(&input, self.now);
         let node = &mut self.nodes[index];
         if node.paused_until.is_some() {
             node.waiting.push(Waiting::Input(input));
@@ -30,7 +31,8 @@ impl World {
         self.drain(index);
     }
 
-    fn drain(&mut self, index: usize) {
+    /// Carries out what heart wants, until it sleeps.
+    pub(crate) fn drain(&mut self, index: usize) {
         for _ in 0..OUTPUTS_MAX {
             let node = &mut self.nodes[index];
             let Some(core) = node.core.as_mut() else { return };
@@ -55,13 +57,18 @@ impl World {
 
     fn carry_out(&mut self, index: usize, output: Output) {
         self.note(index, &output);
+        if self.idle.enabled {
+            self.idle.note_output(&output, self.said_last[index].as_ref(), self.now);
+        }
         self.quiet &= matches!(output, Output::Say(_));
         match output {
             Output::Say(message) => {
                 let newest = self.nodes[index].core.as_ref().and_then(Brain::newest_beat);
                 self.renew_rights(index, &message);
-                self.oracle.said(index, &message, newest, self.now);
-                self.judge_words(index, &message);
+                if !self.rehearses {
+                    self.oracle.said(index, &message, newest, self.now);
+                    self.judge_words(index, &message);
+                }
                 self.send(index, &message);
                 self.tell_witness(index, &message);
             }

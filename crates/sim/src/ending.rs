@@ -73,7 +73,7 @@ impl World {
     /// Within that many milliseconds, if anybody does that here.
     pub(crate) fn start_again(&mut self, index: usize, longest_ms: u64) {
         if self.restarts {
-            let (life, pause) = (self.nodes[index].life, self.random.span(500, longest_ms));
+            let (life, pause) = (self.nodes[index].life, self.duration(500, longest_ms));
             self.push(self.now + pause, Happening::Boot { node: index, life });
         }
     }

@@ -47,10 +47,10 @@ impl World {
         let moves = job.kind == JobKind::Yield || job.kind == JobKind::Start && resource.is_ready();
         let span = match (manners.hangs, manners.slow) {
             // Nothing but the address, for which no agent runs.
-            _ if moves && self.is_warm(group) => self.random.span(1, 3),
+            _ if moves && self.is_warm(group) => self.duration(1, 3),
             (1.., _) => LIMIT_NS,
-            (0, 1..) => self.random.span(3000, 15_000),
-            (0, 0) => self.random.span(5, 400),
+            (0, 1..) => self.duration(3000, 15_000),
+            (0, 0) => self.duration(5, 400),
         };
         let now = self.now;
         let resource = &mut self.nodes[index].resources[group];
@@ -123,7 +123,7 @@ impl World {
 
     /// A new hands looks at everything, as soon as no older one is left.
     pub(crate) fn hands_begin(&mut self, index: usize) {
-        let look = self.random.span(10, 300);
+        let look = self.duration(10, 300);
         let node = &self.nodes[index];
         let (life, hands_life) = (node.life, node.hands_life);
         let at = node.releasing_until.unwrap_or(0).max(self.now) + look;
@@ -191,7 +191,7 @@ impl World {
     pub(crate) fn hands_release(&mut self, index: usize) {
         let mut longest = 0;
         for group in 0..self.nodes[index].resources.len() {
-            let span = self.random.span(5, 400);
+            let span = self.duration(5, 400);
             let lasts = self.plan.lifetime_s().is_some();
             let resource = &mut self.nodes[index].resources[group];
             (resource.holds, resource.taken_away) = (resource.holds && lasts, false);

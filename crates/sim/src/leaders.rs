@@ -134,18 +134,27 @@ impl World {
         }
     }
 
+    fn page_says(&self, index: usize, group: usize) -> Lead {
+        let mute = self.leaders[group].mute.get(index).is_some_and(|causes| *causes > 0);
+        match self.leads(index, group) {
+            _ if mute => Lead::Unclear,
+            true => Lead::Here,
+            false => Lead::NotHere,
+        }
+    }
+
+    /// Does the core of that node know what its pages say?
+    pub(crate) fn has_reported_leaders(&self, index: usize) -> bool {
+        self.following().into_iter().all(|group| self.nodes[index].led[group] == Some(self.page_says(index, group)))
+    }
+
     pub(crate) fn ask_pages(&mut self, index: usize, hands_life: u64) {
         if self.nodes[index].hands_life != hands_life || !self.nodes[index].hands_up {
             return;
         }
         self.push(self.now + PERIOD, Happening::Page { node: index, hands_life });
         for group in self.following() {
-            let mute = self.leaders[group].mute.get(index).is_some_and(|causes| *causes > 0);
-            let lead = match self.leads(index, group) {
-                _ if mute => Lead::Unclear,
-                true => Lead::Here,
-                false => Lead::NotHere,
-            };
+            let lead = self.page_says(index, group);
             if self.nodes[index].led[group].replace(lead) != Some(lead) {
                 let id = self.plan.groups()[group].id;
                 self.input(index, Input::Followed { group: id, lead, said: format!("its page says {lead:?}") });

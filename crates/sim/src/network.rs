@@ -38,6 +38,14 @@ pub(crate) struct Wire {
     serial: Line,
 }
 
+impl Wire {
+    /// Delays everything in flight. `edit` is applied to heartbeats that wait for a serial line.
+    pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut Parcel)) {
+        self.busy_until += span;
+        self.serial.delay(span, edit);
+    }
+}
+
 /// What all wires suffer from; per mille and milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Weather {
@@ -138,7 +146,9 @@ impl World {
                 Medium::Lan => &net,
                 Medium::Serial { .. } => &text,
             };
-            self.record((from, said), link, parcel);
+            if self.records {
+                self.record((from, said), link, parcel);
+            }
             for to in 0..self.nodes.len() {
                 let fate = fates.get(to).copied().unwrap_or_default();
                 if to != from && fate != Fate::Lost {
@@ -315,7 +325,7 @@ impl World {
 
     fn hear_message(&mut self, to: usize, link: usize, message: Message, at: u64) {
         let from = self.nodes.iter().position(|n| n.name == message.from);
-        if let Some(from) = from.filter(|from| *from != to) {
+        if let Some(from) = from.filter(|from| *from != to && !self.rehearses) {
             let own = self.nodes[to].own_time(self.now);
             self.oracle.heard(to, from, &message, (at, self.now), own);
             self.judge_hearing(to, from, link, &message, at);

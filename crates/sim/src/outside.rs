@@ -4,7 +4,7 @@
 
 use crate::agents::Manners;
 use crate::clock::MS;
-use crate::network::Medium;
+use crate::network::{Medium, Weather};
 use crate::world::{Happening, World};
 use systole_core::{Input, NodeName, Outsider, Power, Pulse, Reply};
 
@@ -12,7 +12,7 @@ use systole_core::{Input, NodeName, Outsider, Power, Pulse, Reply};
 const ROUTER: u32 = 1;
 const NEIGHBOURS: [u32; 2] = [2, 3];
 /// Between two questions to the others while a node wants to know whom they reach.
-const ROUND: u64 = 150 * MS;
+pub(crate) const ROUND: u64 = 150 * MS;
 /// Questions to a machine whose cable went dead.
 const QUESTIONS: u64 = 10;
 
@@ -27,8 +27,17 @@ pub(crate) struct View {
     pub(crate) shut: Vec<u32>,
     /// The interfaces on which hands asks who is there, and which such word it was.
     pub(crate) looks: (Vec<String>, u64),
+    /// Who was reachable in the last round, if that was not left to chance.
+    pub(crate) reported: Option<Reachable>,
     /// Of each other machine.
     pub(crate) pulses: Vec<Option<crate::pulse::Taking>>,
+}
+
+/// Everything that decides the answers of neighbours on a network in good condition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Reachable {
+    router: bool,
+    links: Vec<bool>,
 }
 
 impl World {
@@ -147,15 +156,33 @@ impl World {
     pub(crate) fn begin_looking(&mut self, index: usize, interfaces: Vec<String>) {
         let node = &mut self.nodes[index];
         let id = node.view.looks.1 + 1;
-        node.view.looks = (interfaces, id);
+        (node.view.looks, node.view.reported) = ((interfaces, id), None);
         let hands_life = node.hands_life;
         self.push(self.now + ROUND, Happening::Looks { node: index, hands_life, id });
+    }
+
+    fn reachable(&self, index: usize) -> Option<Reachable> {
+        let links = (0..self.links.len()).map(|link| self.is_reached(index, link));
+        (self.weather == Weather::default())
+            .then(|| Reachable { router: self.router_down == 0, links: links.collect() })
+    }
+
+    /// Would another round of probes to the neighbours tell the core nothing new?
+    pub(crate) fn has_reported_outside(&self, index: usize) -> bool {
+        let view = &self.nodes[index].view;
+        view.looks.0.is_empty() || view.reported.is_some() && view.reported == self.reachable(index)
     }
 
     pub(crate) fn look_around(&mut self, index: usize, hands_life: u64, id: u64) {
         let node = &self.nodes[index];
         if node.hands_life != hands_life || node.view.looks.1 != id || node.view.looks.0.is_empty() {
             return;
+        }
+        if self.idle.enabled {
+            if self.has_reported_outside(index) {
+                return self.push(self.now + ROUND, Happening::Looks { node: index, hands_life, id });
+            }
+            self.nodes[index].view.reported = self.reachable(index);
         }
         for interface in self.nodes[index].view.looks.0.clone() {
             let Some(link) = self.links.iter().position(|(name, _)| *name.0 == *interface) else { continue };

@@ -26,7 +26,7 @@ pub(crate) enum Form {
 }
 
 /// A message as its sender said it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Letter {
     said: Message,
     stamp: Stamp,
@@ -49,6 +49,15 @@ impl Parcel {
         match self {
             Parcel::Bytes(bytes) => bytes,
             Parcel::Letter(letter, form) => letter.spelled[*form as usize].get_or_init(|| letter.spell(*form)),
+        }
+    }
+
+    /// Changes the message, unless it has been turned into bytes.
+    pub(crate) fn edit(&mut self, edit: impl FnOnce(&mut Message)) {
+        if let Parcel::Letter(letter, _) = self {
+            let letter = Arc::make_mut(letter);
+            letter.spelled = Default::default();
+            edit(&mut letter.said);
         }
     }
 

@@ -14,7 +14,7 @@ use systole_core::{Condition, Input, JobKind, Pulse};
 /// Woken later than this, heart takes it for a stall, as the program does.
 const STALL_NS: u64 = 100 * MS;
 /// This many events without any time passing are an endless loop.
-const AT_ONCE_MAX: u32 = 20_000;
+pub(crate) const AT_ONCE_MAX: u32 = 20_000;
 
 impl World {
     /// Lets `span` nanoseconds pass.
@@ -55,7 +55,7 @@ impl World {
         self.look()
     }
 
-    fn next_moment(&self) -> Option<u64> {
+    pub(crate) fn next_moment(&self) -> Option<u64> {
         let queued = self.queue.next_at();
         let wakes = self.nodes.iter().filter(|n| n.core.is_some()).map(|n| n.paused_until.unwrap_or(n.wake));
         queued.into_iter().chain(wakes).min().map(|at| at.max(self.now))
@@ -114,7 +114,7 @@ impl World {
         Holder { node: index, excused: !node.runs() || !node.hands_up || stops || stuck }
     }
 
-    fn happen(&mut self) {
+    pub(crate) fn happen(&mut self) {
         if let Some(happening) = self.queue.due(self.now) {
             self.carry(happening);
             self.say_late();
@@ -146,6 +146,7 @@ impl World {
         if let Some(until) = self.held_up(&happening) {
             return self.push(until, happening);
         }
+        self.idle.note_happening(&happening, self.now);
         match happening {
             Happening::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
             Happening::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
@@ -178,7 +179,7 @@ impl World {
 
     /// What hands does on a machine that stands still happens when that runs again: looked at each second, for it may be
     /// mended before its time.
-    fn held_up(&self, happening: &Happening) -> Option<u64> {
+    pub(crate) fn held_up(&self, happening: &Happening) -> Option<u64> {
         let (Happening::JobEnds { node, .. }
         | Happening::HandsReady { node, .. }
         | Happening::Asks(Round { node, .. })
@@ -202,6 +203,7 @@ impl World {
     fn resume(&mut self, index: usize) {
         self.quiet = false;
         let now = self.now;
+        self.idle.note_change(now);
         let node = &mut self.nodes[index];
         let mut since = node.away_at.unwrap_or(now);
         node.paused_until = None;

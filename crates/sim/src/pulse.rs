@@ -13,6 +13,8 @@ use systole_core::{Decision, GroupId, Input, LinkName, NodeName, Protocol, Pulse
 
 /// A machine that wakes this shortly before the verdict is asked no more.
 const UNASKED_NS: u64 = 100 * MS;
+/// More unanswered probes than it takes to report a machine as missing.
+const MISSES_TO_REPORT: u32 = 8;
 
 /// Hands takes the pulse of another machine.
 #[derive(Debug, Clone)]
@@ -75,6 +77,16 @@ impl World {
             }
             self.nodes[index].view.pulses[other] = Some(pulse);
         }
+    }
+
+    /// The period of a host probe that has nothing to report until the world changes; `None` if it may report something.
+    pub(crate) fn idle_pulse_period(&mut self, index: usize, other: usize) -> Option<u64> {
+        let pulse = self.nodes[index].view.pulses[other].as_ref();
+        let Some(pulse) = pulse.filter(|pulse| pulse.step != Step::Rest) else { return Some(1) };
+        let (mut pulser, links) = (pulse.pulser, pulse.links.clone());
+        let reported = pulse.coming.is_empty() && (0..MISSES_TO_REPORT).all(|_| pulser.note(None).is_none());
+        let unreachable = !links.into_iter().any(|link| self.kernels_meet(index, other, link));
+        (reported && unreachable).then(|| nanos(pulser.timeout() + pulser.pause()))
     }
 
     pub(crate) fn take_pulse(&mut self, index: usize, other: usize) {

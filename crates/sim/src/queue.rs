@@ -34,6 +34,16 @@ impl<T> Queue<T> {
         self.order.peek().map(|Reverse((at, ..))| *at)
     }
 
+    /// Everything with its time, in no particular order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
+        self.order.iter().filter_map(|Reverse((at, _, place))| Some((*at, self.places[*place].as_ref()?)))
+    }
+
+    /// Empties the queue, and returns everything with its time, in order.
+    pub(crate) fn take_all(&mut self) -> Vec<(u64, T)> {
+        std::iter::from_fn(|| self.next_at().zip(self.due(u64::MAX))).collect()
+    }
+
     /// The first, if its time has come.
     pub(crate) fn due(&mut self, now: u64) -> Option<T> {
         self.next_at().filter(|at| *at <= now)?;

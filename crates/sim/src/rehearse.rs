@@ -56,12 +56,11 @@ impl Stage {
         let (timing, cast) = (plan.timing(), kinds::Cast::whole(&plan));
         let mut world = World::new(plan, 1, false);
         (world.judged, world.rehearses) = (false, true);
-        world.in_order = true;
+        (world.in_order, world.idle.enabled) = (true, true);
         world.chronicle = Some(Chronicle::default());
         (0..world.nodes.len()).for_each(|node| world.act(&Act::Boot { node }));
         let settled = 4 * nanos(timing.deadtime()) + 20 * SECOND;
-        // Without a judge nothing ends a run early.
-        drop(world.run(settled));
+        world.pass(settled);
         let stands: Vec<Stands> = (0..world.plan.groups().len()).map(|group| trial::stands(&world, group)).collect();
         for (group, stands) in stands.iter().enumerate() {
             if !matches!(stands, Stands::On(_)) {
@@ -120,7 +119,8 @@ impl Stage {
     }
 
     fn courses(&self, acts: &[Step], lasts_ms: Option<u64>) -> Vec<Vec<Course>> {
-        (1..=trial::DICE).map(|die| trial::play(&self.world, acts, lasts_ms, die)).collect()
+        let acts = trial::limit_loss(acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_ALONE);
+        (1..=trial::DICE).map(|die| trial::play(&self.world, &acts, lasts_ms, die)).collect()
     }
 }
 
@@ -156,5 +156,7 @@ fn spread<T: Send>(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
+#[cfg(test)]
+mod skipping_tests;
 #[cfg(test)]
 mod tests;

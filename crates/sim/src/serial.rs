@@ -6,7 +6,7 @@ use crate::parcel::Parcel;
 use systole_core::Body;
 
 /// A beat waits while the line is busy for longer.
-const QUEUE: u64 = 50 * MS;
+pub(crate) const QUEUE: u64 = 50 * MS;
 
 /// One direction.
 #[derive(Debug, Clone, Default)]
@@ -45,6 +45,15 @@ impl Line {
         }
         self.busy_until = arrives;
         Some(arrives - now)
+    }
+
+    /// Delays everything on the line. `edit` is applied to the heartbeats that wait.
+    pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut Parcel)) {
+        self.busy_until += span;
+        for beat in &mut self.waited {
+            (beat.until, beat.arrives) = (beat.until + span, beat.arrives + span);
+            beat.newer.iter_mut().for_each(&edit);
+        }
     }
 
     /// What arrives in the place of a parcel.

@@ -36,9 +36,9 @@ impl World {
         let resource = &self.nodes[index].resources[group];
         let Some(down) = resource.down else { return };
         let span = if resource.manners.service_hangs > 0 {
-            self.random.span(HANG_SEEN.0, HANG_SEEN.1)
+            self.duration(HANG_SEEN.0, HANG_SEEN.1)
         } else {
-            self.random.span(1, 20)
+            self.duration(1, 20)
         };
         let hands_life = self.nodes[index].hands_life;
         self.push(self.now + span, Happening::Seen { node: index, hands_life, group, down });
@@ -56,7 +56,7 @@ impl World {
         let resource = &self.nodes[index].resources[group];
         let runs = resource.holds || self.is_warm(group) && resource.warm;
         if runs && resource.manners.service_dies + resource.manners.service_hangs > 0 {
-            let span = self.random.span(50, 3000);
+            let span = self.duration(50, 3000);
             self.push(self.now + span, Happening::Fails { node: index, group, job });
         }
     }

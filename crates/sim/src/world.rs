@@ -14,6 +14,7 @@ use crate::chronicle::Chronicle;
 use crate::clock::{Clock, MS, SECOND};
 use crate::fault::Injected;
 use crate::hosts::Host;
+use crate::idle::IdleTracker;
 use crate::leaders::Leader;
 use crate::network::{self, Fate, Medium, Recorded, Weather, Wire};
 use crate::node::{Disk, DiskManners, Node};
@@ -56,8 +57,13 @@ pub struct World {
     pub(crate) quiet: bool,
     /// Length of a frame without any field on a serial line.
     pub(crate) around: usize,
-    /// Lengths are those of like messages (parcel.rs).
+    /// Lengths are those of like messages (parcel.rs), and the judge is not shown any heartbeat.
     pub(crate) rehearses: bool,
+    /// Frames are recorded for an attacker.
+    pub(crate) records: bool,
+    pub(crate) idle: IdleTracker,
+    /// A separate generator for [`World::duration`], so that durations do not depend on the number of frames sent.
+    pub(crate) durations: Option<Random>,
     /// How long messages of some shapes are on a serial line.
     pub(crate) lengths: Vec<(Shape, usize)>,
     /// The judge looks on; without it a world goes on whatever happens.
@@ -129,6 +135,9 @@ impl World {
             quiet: false,
             around: encode_text(&Frame::new(), &network::keys()).len(),
             rehearses: false,
+            records: true,
+            idle: IdleTracker::default(),
+            durations: None,
             lengths: Vec::new(),
             judged: true,
             starts: 0,
@@ -231,6 +240,11 @@ impl World {
 
     pub(crate) fn push(&mut self, at: u64, happening: Happening) {
         self.queue.push(at, happening);
+    }
+
+    /// Draws the time that an agent, a fence or a service manager takes: nanoseconds between two bounds in milliseconds.
+    pub(crate) fn duration(&mut self, from_ms: u64, to_ms: u64) -> u64 {
+        self.durations.as_mut().unwrap_or(&mut self.random).span(from_ms, to_ms)
     }
 
     /// Starts heart on a machine; hands follows a little later.

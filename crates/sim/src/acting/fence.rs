@@ -21,7 +21,7 @@ pub(crate) struct Shot {
 impl World {
     pub(crate) fn ask_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
         let Some(at) = self.nodes.iter().position(|other| other.name == *victim) else { return };
-        let (hands_life, takes) = (self.nodes[node].hands_life, self.random.span(200, 2000));
+        let (hands_life, takes) = (self.nodes[node].hands_life, self.duration(200, 2000));
         self.push(self.now + takes, Happening::Fence(Shot { node, hands_life, at, shoot }));
     }
 

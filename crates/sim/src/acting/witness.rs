@@ -9,15 +9,19 @@ use crate::acting::count_cause;
 use crate::clock::MS;
 use crate::network::Medium;
 use crate::plan::Plan;
+use crate::run::nanos;
 use crate::script::{Ailment, Trouble};
 use crate::world::{Happening, World};
 use folder::{Folder, Request};
+use systole_core::status::Witnessed;
 use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoice, Witness};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Witnessing {
     machine: Option<Witness>,
     lives: u64,
+    /// Idle time that was skipped. The clock of the witness machine does not count it.
+    pub(crate) skipped: u64,
     folder: Folder,
     ailments: Ailments,
     /// When anything of it was last broken or mended.
@@ -52,7 +56,15 @@ pub(crate) enum Errand {
 impl Witnessing {
     pub(crate) fn of(plan: &Plan) -> Witnessing {
         let (folder, ailments) = (Folder::marked(1), Ailments::default());
-        Witnessing { machine: machine(plan, 1, 0), lives: 1, folder, ailments, troubled_at: None, misled: false }
+        Witnessing {
+            machine: machine(plan, 1, 0),
+            lives: 1,
+            skipped: 0,
+            folder,
+            ailments,
+            troubled_at: None,
+            misled: false,
+        }
     }
 
     pub(crate) fn mend(&mut self, now: u64) {
@@ -101,9 +113,21 @@ impl World {
         witness.lives += 1;
         // Every other time its disk is lost too.
         let book = witness.machine.take().and_then(|machine| machine.book).filter(|_| witness.lives.is_multiple_of(2));
-        witness.machine = machine(&self.plan, witness.lives, self.now);
+        witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
         witness.machine.iter_mut().for_each(|machine| machine.book.clone_from(&book));
         (witness.folder, witness.troubled_at) = (Folder::marked(witness.lives as u32), Some(self.now));
+    }
+
+    /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.
+    /// `restarts`: a node has announced a restart, for which the witness waits longer than deadtime.
+    pub(crate) fn witness_is_counting(&self, round_trip: u64, restarts: bool) -> bool {
+        let Some(machine) = &self.witness.machine else { return false };
+        let over = nanos(self.plan.timing().deadtime()) + round_trip;
+        let since_trouble = self.now - self.witness.troubled_at.unwrap_or(0);
+        let counting = |node: &Witnessed| {
+            node.last_beat_ms.map_or(since_trouble < over, |ms| (round_trip / MS..over / MS).contains(&ms))
+        };
+        restarts || machine.status(clock(self.now - self.witness.skipped)).iter().any(counting)
     }
 
     /// It is on the first network.
@@ -143,7 +167,8 @@ impl World {
                 if let Some(machine) = machine.as_mut().filter(|_| ailments.full == 0) {
                     machine.book = machine.next_book(&beat, || *lives as u32).or(machine.book.take());
                 }
-                let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(clock(self.now), &beat));
+                let now = clock(self.now - self.witness.skipped);
+                let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(now, &beat));
                 if let Some(answer) = answer.filter(|_| self.witness.ailments.mute == 0 || self.random.chance(500)) {
                     self.send_frame(node, Errand::Answer(answer));
                 }

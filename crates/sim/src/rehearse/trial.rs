@@ -10,6 +10,7 @@ use crate::random::Random;
 use crate::run::nanos;
 use crate::script::{Act, Step, Trouble};
 use crate::world::World;
+use std::time::Duration;
 use systole_core::Ask;
 
 /// Runs of each single incident: it begins at different moments between two beats, and agents take different times.
@@ -19,6 +20,11 @@ const MOVED_NS: u64 = 8 * SECOND;
 /// The same where an agent hangs or fails, with its limit and the pause before a new start, and where a daemon is restarted in
 /// good order, which others wait for.
 const SLOW_NS: u64 = 30 * SECOND;
+/// Random frame loss cannot be skipped like idle time, so it lasts for at most this many heartbeats: a minute at
+/// `#@ profile fast`.
+pub(super) const LOSSY_BEATS_ALONE: u32 = 6000;
+/// The limit in a pair of faults, of which there are many more: a minute at the default profile.
+pub(super) const LOSSY_BEATS_IN_PAIR: u32 = 300;
 
 /// Where a group is at some moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,57 +116,80 @@ impl Course {
     }
 }
 
+/// Shortens each period of frame loss to `beats` heartbeats, keeping the part around the last act.
+pub(super) fn limit_loss(acts: &[Step], keepalive: Duration, beats: u32) -> Vec<Step> {
+    let longest = nanos(keepalive.saturating_mul(beats)) / MS;
+    let last = acts.iter().map(|step| step.at_ms).max().unwrap_or(0);
+    let mut acts = acts.to_vec();
+    for Step { at_ms, act } in &mut acts {
+        if let Act::Trouble { trouble: Trouble::Loss { .. }, ms: Some(ms) } = act
+            && *ms > longest
+        {
+            *at_ms = last.saturating_sub(longest / 2).clamp(*at_ms, *at_ms + *ms - longest);
+            *ms = longest;
+        }
+    }
+    acts.sort_by_key(|step| step.at_ms);
+    acts
+}
+
 /// Plays acts on a copy of a quiet world; a course for each group. `lasts_ms`: it is over by itself then.
 pub(crate) fn play(quiet: &World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
-    let mut world = quiet.clone();
+    play_on(&mut quiet.clone(), acts, lasts_ms, die)
+}
+
+/// Plays acts on the world itself.
+pub(super) fn play_on(world: &mut World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
+    let groups = world.plan.groups().len();
+    let before: Vec<Stands> = (0..groups).map(|group| stands(world, group)).collect();
     let answered = answered_ns(acts);
-    world.random = Random::new(die);
+    (world.random, world.durations) = (Random::new(die), Some(Random::new(!die)));
+    world.records = acts.iter().any(|step| uses_recordings(&step.act));
     let timing = world.plan.timing();
     let dead = nanos(timing.deadtime());
     let beats = u64::try_from(2 * timing.keepalive().as_millis()).unwrap_or(u64::MAX);
     let moment = world.random.span(0, beats);
-    pass(&mut world, moment);
+    world.pass(moment);
     world.chronicle = Some(Chronicle::default());
     world.note_standing();
     let begun = world.now;
     for step in acts {
         let due = begun + step.at_ms * MS;
         let left = due.saturating_sub(world.now);
-        pass(&mut world, left);
+        world.pass(left);
         world.act(&step.act);
         world.note_standing();
     }
     let over = lasts_ms.map_or(0, |ms| (begun + ms * MS).saturating_sub(world.now) + dead + 10 * SECOND);
     // Of two faults the second one may leave a machine that starts alone, which waits for initdead.
     let alone = if acts.len() > 1 { nanos(timing.initdead()) + dead } else { 0 };
-    pass(&mut world, alone + over.max(2 * dead + answered));
-    let groups = world.plan.groups().len();
-    let lasting: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(&world, g), figures(&world, g))).collect();
+    world.pass(alone + over.max(2 * dead + answered));
+    let lasting: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(world, g), figures(world, g))).collect();
     let idle = |group: usize| lasting[group].0 == Stands::Nowhere && world.could_be_served(group);
     let idle_machine: Vec<bool> = (0..groups).map(idle).collect();
     world.mend();
     world.note_standing();
-    pass(&mut world, 3 * dead + answered);
-    let after: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(&world, g), figures(&world, g))).collect();
+    world.pass(3 * dead + answered);
+    let after: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(world, g), figures(world, g))).collect();
     let served = |stands: &Stands| matches!(stands, Stands::On(_));
     let cleanup = after.iter().any(|(stands, _)| !served(stands));
     if cleanup {
         (0..world.nodes.len()).for_each(|node| world.ask(node, Ask::Cleanup { group: None }));
-        pass(&mut world, 2 * dead + answered);
+        world.pass(2 * dead + answered);
     }
     let course = |group: usize| {
         let ((lasting, then), (mended, later)) = (&lasting[group], &after[group]);
         Course {
-            before: stands(quiet, group),
+            before: before[group],
             lasting: *lasting,
             idle_machine: idle_machine[group],
-            after: stands(&world, group),
+            after: stands(world, group),
             outage_ms: then.outage_ns / MS,
             doubled_ms: later.doubled_ns / MS,
             back_ms: (later.outage_ns - then.outage_ns) / MS,
             moves: then.moves,
             lost: world.data[group].lost,
-            cleanup: !served(mended) && served(&stands(&world, group)),
+            cleanup: !served(mended) && served(&stands(world, group)),
         }
     };
     (0..groups).map(course).collect()
@@ -170,21 +199,34 @@ pub(crate) fn play(quiet: &World, acts: &[Step], lasts_ms: Option<u64>, die: u64
 pub(crate) fn watch(quiet: &World, acts: &[Step]) -> (Chronicle, u64, u64) {
     let mut world = quiet.clone();
     world.random.steady();
+    // One run is cheap, and its timeline has to show every log line at its exact time.
+    world.idle.enabled = false;
     world.chronicle = Some(Chronicle::default());
     world.note_standing();
     let begun = world.now;
     for step in acts {
         let left = (begun + step.at_ms * MS).saturating_sub(world.now);
-        pass(&mut world, left);
+        world.pass(left);
         world.act(&step.act);
         world.note_standing();
     }
     let dead = nanos(world.plan.timing().deadtime());
-    pass(&mut world, 2 * dead + answered_ns(acts));
+    world.pass(2 * dead + answered_ns(acts));
     (world.chronicle.take().unwrap_or_default(), begun, world.now)
 }
 
-/// What a cluster needs beyond its verdicts to answer such acts. Quiet beats are most of the work of a rehearsal.
+fn uses_recordings(act: &Act) -> bool {
+    matches!(
+        act,
+        Act::Replay { .. }
+            | Act::ReplayUnheard { .. }
+            | Act::ReplayNewborn { .. }
+            | Act::Malformed { .. }
+            | Act::Anew { .. }
+    )
+}
+
+/// What a cluster needs beyond its verdicts to answer such acts.
 fn answered_ns(acts: &[Step]) -> u64 {
     let slow = |step: &Step| matches!(step.act, Act::Trouble { trouble: Trouble::Agent { .. }, .. } | Act::Ask { .. });
     if acts.iter().any(slow) { SLOW_NS } else { MOVED_NS }
@@ -202,9 +244,4 @@ pub(crate) fn stands(world: &World, group: usize) -> Stands {
 
 fn figures(world: &World, group: usize) -> Figures {
     world.chronicle.as_ref().map(|chronicle| chronicle.figures(group, world.now)).unwrap_or_default()
-}
-
-fn pass(world: &mut World, span: u64) {
-    // Without a judge nothing ends a run early.
-    drop(world.run(span));
 }

@@ -1,0 +1,206 @@
+//! Skips idle time in rehearsals, so that their cost does not depend on the heartbeat rate.
+//!
+//! A cluster is idle while only routine happens: unchanged heartbeats, and probes that get the same answers. Once the last
+//! change has reached every node, the cores are snapshotted, and again some heartbeats later. Whatever differs between the two
+//! is renewed periodically, and moves along when the clock jumps. Every other time stays, so pending timers fire when they would.
+//! Not here: the cores in a jump (idle/jump.rs), the world in a jump (idle/pending.rs).
+
+mod jump;
+mod pending;
+mod snapshot;
+
+use crate::clock::{MS, SECOND};
+use crate::network::Medium;
+use crate::passing::AT_ONCE_MAX;
+use crate::world::{Happening, World};
+use jump::Baseline;
+use systole_core::{Beat, Body, Input, Message, Output, Question, Reply};
+
+/// The longest delay of a frame on a network in good condition.
+const LAN_LATENCY: u64 = MS;
+/// A shorter jump, in keepalives, costs more than it saves.
+const SHORTEST_JUMP: u64 = 3;
+/// Rounds after which replication has reacted to a change: a verb runs, a write is committed, the result is reported.
+const REPLICATION_ROUNDS: u32 = 3;
+
+/// Tracks for how long a world has been idle.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct IdleTracker {
+    /// Idle time is skipped. Seeds and scenarios simulate every heartbeat.
+    pub(crate) enabled: bool,
+    /// The number of inputs that cores have handled: the cost of a simulation, independent of any machine.
+    pub(crate) inputs: u64,
+    /// When anything but routine happened last.
+    changed_at: u64,
+    /// No jump is tried before this time.
+    next_try: u64,
+    baseline: Option<Baseline>,
+    /// The last jump ended before a timer of a core, which may change the core without any output.
+    timer_pending: bool,
+    /// The ARP probes that have ended since the last change.
+    probes: Vec<ProbeRound>,
+    replication_rounds: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ProbeRound {
+    node: usize,
+    group: usize,
+    answered: bool,
+    ended_at: u64,
+}
+
+impl IdleTracker {
+    fn restart(&mut self, now: u64) {
+        (self.changed_at, self.next_try, self.baseline, self.timer_pending) = (now, now, None, false);
+    }
+
+    pub(crate) fn note_change(&mut self, now: u64) {
+        self.restart(now);
+        self.probes.clear();
+        self.replication_rounds = 0;
+    }
+
+    /// Polls are routine. If one finds anything new, its input to the core is the change.
+    pub(crate) fn note_happening(&mut self, happening: &Happening, now: u64) {
+        match happening {
+            Happening::Arrive { .. }
+            | Happening::Witness { .. }
+            | Happening::Pings { .. }
+            | Happening::Pulse { .. }
+            | Happening::Looks { .. }
+            | Happening::Page { .. }
+            | Happening::Asks(_) => {}
+            Happening::Copies => self.replication_rounds += 1,
+            _ => self.note_change(now),
+        }
+    }
+
+    pub(crate) fn note_input(&mut self, input: &Input, now: u64) {
+        self.inputs += 1;
+        match input {
+            Input::Tick
+            | Input::Heard { .. }
+            | Input::Pinged { .. }
+            | Input::Unreachable { .. }
+            | Input::Reply(Reply::Probed { .. }) => {}
+            _ => self.note_change(now),
+        }
+    }
+
+    /// `before`: the previous message of the same node.
+    pub(crate) fn note_output(&mut self, output: &Output, before: Option<&Message>, now: u64) {
+        match output {
+            Output::Say(message) if before.is_some_and(|before| repeats(message, before)) => {}
+            // If this was the timer, the result of the probe decides whether anything has changed.
+            Output::Question(Question::Probe { .. }) => self.timer_pending = false,
+            Output::RememberGaps { .. } => {}
+            _ => self.note_change(now),
+        }
+    }
+
+    /// An ARP probe is routine from the second round with the same result.
+    pub(crate) fn note_probe(&mut self, node: usize, group: usize, answered: bool, now: u64) {
+        let same = |round: &ProbeRound| (round.node, round.group) == (node, group);
+        if !self.probes.iter().any(|round| same(round) && round.answered == answered) {
+            self.restart(now);
+        }
+        self.probes.retain(|round| !same(round));
+        self.probes.push(ProbeRound { node, group, answered, ended_at: now });
+    }
+}
+
+/// Are both messages heartbeats that differ in sequence numbers only?
+fn repeats(message: &Message, before: &Message) -> bool {
+    let (Some(new), Some(old)) = (beat_of(message), beat_of(before)) else { return false };
+    let Beat { leaving, pings, back_within_ms, waits, outlook, maintenance, vote, copies, hears, claims, .. } = new;
+    (claims, vote, outlook, copies) == (&old.claims, &old.vote, &old.outlook, &old.copies)
+        && (leaving, pings, waits) == (&old.leaving, &old.pings, &old.waits)
+        && (back_within_ms, maintenance) == (&old.back_within_ms, &old.maintenance)
+        && hears.iter().map(|peer| peer.generation).eq(old.hears.iter().map(|peer| peer.generation))
+}
+
+fn beat_of(message: &Message) -> Option<&Beat> {
+    match &message.body {
+        Body::Status { beat, .. } => beat.as_deref(),
+        _ => None,
+    }
+}
+
+impl World {
+    /// Lets `span` nanoseconds pass in a rehearsal, where no judge looks on.
+    pub(crate) fn pass(&mut self, span: u64) {
+        let end = self.now + span;
+        let mut at_once = 0;
+        self.idle.note_change(self.now);
+        self.quiet = false;
+        self.stir_pulses();
+        while let Some(next) = self.next_moment().filter(|at| *at <= end && at_once <= AT_ONCE_MAX) {
+            if self.idle.enabled && self.idle.next_try < next {
+                self.now = self.now.max(self.idle.next_try);
+                self.try_to_jump(end);
+                continue;
+            }
+            at_once = if next > self.now { 0 } else { at_once + 1 };
+            self.now = next;
+            self.happen();
+            if !std::mem::replace(&mut self.quiet, true) {
+                self.stir_pulses();
+                self.note_standing();
+            }
+        }
+        self.now = end;
+    }
+
+    /// The time in which a heartbeat is sent, and any answer to it has arrived.
+    fn round_trip(&self) -> u64 {
+        let longest = self.lengths.iter().map(|(_, bytes)| *bytes as u64).max().unwrap_or(0);
+        let latency = |medium: Medium| match medium {
+            Medium::Lan => LAN_LATENCY,
+            Medium::Serial { baud } => crate::serial::QUEUE + longest * 10 * SECOND / baud,
+        };
+        self.keepalive_ns() + 2 * self.links.iter().map(|(_, medium)| latency(*medium)).fold(LAN_LATENCY, u64::max)
+    }
+
+    /// Takes the next step towards a jump, and sets the time of the step after it.
+    fn try_to_jump(&mut self, end: u64) {
+        if self.idle.timer_pending {
+            self.idle.restart(self.now);
+        }
+        let (keepalive, round_trip) = (self.keepalive_ns(), self.round_trip());
+        let settled = self.idle.changed_at + round_trip;
+        if self.now < settled {
+            self.idle.next_try = settled;
+            return;
+        }
+        // Whole keepalives, so that both snapshots see the same phase of the heartbeats.
+        let window = round_trip.next_multiple_of(keepalive);
+        let limit = self.next_change(round_trip).min(end);
+        let needed = SHORTEST_JUMP * keepalive + if self.idle.baseline.is_some() { 0 } else { window };
+        // Repeated ARP probes stop limiting a jump only after a baseline has been taken.
+        let awaits_probe = self.idle.baseline.is_none() && !self.idle.probes.is_empty();
+        if limit < self.now + needed && !awaits_probe {
+            self.idle.next_try = limit.max(self.now + keepalive);
+            return;
+        }
+        if let Some(arrival) = self.next_lan_arrival() {
+            // A heartbeat that has come on one link and not yet on another would make the snapshots differ.
+            self.idle.next_try = arrival;
+            return;
+        }
+        let longest = limit.saturating_sub(self.now) / keepalive;
+        let jumped = self.idle.baseline.take().and_then(|baseline| {
+            let jumped = self.jump(&baseline, longest)?;
+            self.idle.baseline = Some(baseline);
+            Some(jumped)
+        });
+        match jumped {
+            None => {
+                self.idle.baseline = Baseline::of(self);
+                self.idle.next_try = self.now + window;
+            }
+            Some(jumped) if jumped == longest => self.idle.next_try = limit,
+            Some(_) => (self.idle.timer_pending, self.idle.next_try) = (true, self.now + window),
+        }
+    }
+}

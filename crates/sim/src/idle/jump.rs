@@ -1,0 +1,174 @@
+//! Moves the cores forward in time without simulating the heartbeats in between.
+//! Not here: when a cluster is idle (idle.rs), what else moves along (pending.rs).
+
+use super::snapshot::Snapshot;
+use crate::brain::Brain;
+use crate::clock::SECOND;
+use crate::node::Node;
+use crate::world::World;
+use std::sync::Arc;
+use systole_core::{Body, Cluster, Input, Message, Output};
+
+/// A renewed number within this distance of the node's clock is a moment. Counters are far smaller than any moment.
+const MOMENT_RANGE: u64 = 3600 * SECOND;
+/// A renewed sequence number is at most this far behind the heartbeat that was the newest at the baseline.
+const SEQUENCE_LAG: u64 = 256;
+
+/// The running cores at the start of an idle period.
+#[derive(Debug, Clone)]
+pub(super) struct Baseline {
+    pub(super) at: u64,
+    cores: Vec<CoreState>,
+}
+
+#[derive(Debug, Clone)]
+struct CoreState {
+    node: usize,
+    snapshot: Snapshot,
+    newest_beat: u64,
+}
+
+/// The heartbeats of one node since the baseline.
+#[derive(Debug, Clone, Copy)]
+struct SequenceRange {
+    first: u64,
+    last: u64,
+}
+
+/// The distance by which times and sequence numbers move.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shift<'a> {
+    pub(super) span: u64,
+    /// The time since the baseline.
+    observed: u64,
+    sequences: &'a [SequenceRange],
+}
+
+impl Baseline {
+    /// `None` if a core cannot be snapshotted.
+    pub(super) fn of(world: &mut World) -> Option<Baseline> {
+        // A duplicate frame is noted without running the rules, so what they derive may be out of date.
+        for node in 0..world.nodes.len() {
+            if world.nodes[node].runs() {
+                world.input(node, Input::Tick);
+            }
+        }
+        let state = |(node, machine): (usize, &Node)| {
+            let Some(Brain::Systole(core)) = &machine.core else { return None };
+            Some(CoreState { node, snapshot: Snapshot::of(core).ok()?, newest_beat: core.newest_beat().0 })
+        };
+        let cores = world.nodes.iter().enumerate().filter(|(_, node)| node.runs()).map(state);
+        Some(Baseline { at: world.now, cores: cores.collect::<Option<_>>()? })
+    }
+}
+
+impl Shift<'_> {
+    /// Advances the number of a recent heartbeat by the heartbeats that are skipped, as a peer that was cut off meanwhile
+    /// treats a large gap differently from a small one. Returns any other number unchanged.
+    fn sequence(self, number: u64, lag: u64) -> u64 {
+        let range =
+            self.sequences.iter().find(|range| (range.first.saturating_sub(lag)..=range.last).contains(&number));
+        let skipped = |range: &SequenceRange| u128::from(range.last - range.first) * u128::from(self.span);
+        number + range.map_or(0, |range| (skipped(range) / u128::from(self.observed)) as u64)
+    }
+
+    /// Advances the sequence numbers of a message in flight.
+    pub(super) fn message(self, message: &mut Message) {
+        message.sequence.iter_mut().for_each(|number| number.0 = self.sequence(number.0, 0));
+        if let Body::Status { beat: Some(beat), .. } = &mut message.body {
+            Arc::make_mut(beat).hears.iter_mut().for_each(|peer| peer.sequence.0 = self.sequence(peer.sequence.0, 0));
+        }
+    }
+}
+
+impl World {
+    /// Jumps by `longest` keepalives, or as far as the timers of the cores allow. Returns the keepalives skipped, or `None` if the
+    /// cores have changed since the baseline.
+    pub(super) fn jump(&mut self, baseline: &Baseline, longest: u64) -> Option<u64> {
+        let current = Baseline::of(self).filter(|_| self.idle.changed_at < baseline.at)?;
+        let cores = || baseline.cores.iter().zip(&current.cores);
+        if !cores().all(|(before, now)| now.snapshot.has_shape_of(&before.snapshot)) {
+            return None;
+        }
+        // A hung daemon finds every heartbeat in its socket afterwards, so it must see no gap.
+        let buffers = self.nodes.iter().any(|node| node.paused_until.is_some() && node.frozen.is_none());
+        let range = |(before, now): (&CoreState, &CoreState)| SequenceRange {
+            first: before.newest_beat,
+            last: now.newest_beat,
+        };
+        let sequences: Vec<SequenceRange> = cores().filter(|_| !buffers).map(range).collect();
+        let (keepalive, observed) = (self.keepalive_ns(), self.now - baseline.at);
+        let shift = |keepalives: u64| Shift { span: keepalives * keepalive, observed, sequences: &sequences };
+        let reached = furthest(longest, |keepalives| {
+            cores().all(|(before, now)| self.stays_idle(before, now, shift(keepalives)))
+        });
+        if reached == 0 {
+            return Some(0);
+        }
+        let advance =
+            |(before, now)| self.woken(now, &self.advanced(before, now, shift(reached), false), shift(reached));
+        let advanced: Vec<Box<Cluster>> = cores().map(advance).collect::<Option<_>>()?;
+        self.shift_pending(shift(reached), baseline.at);
+        self.now += shift(reached).span;
+        for (state, core) in current.cores.iter().zip(advanced) {
+            self.nodes[state.node].core = Some(Brain::Systole(core));
+            self.drain(state.node);
+        }
+        Some(reached)
+    }
+
+    /// Does the core neither act nor change its state after the shift? Otherwise one of its timers has expired.
+    ///
+    /// Some rules, such as failback, act only in the instant in which a heartbeat arrives. So the core is tried as if every
+    /// periodic event had just happened.
+    fn stays_idle(&mut self, before: &CoreState, now: &CoreState, shift: Shift<'_>) -> bool {
+        let core = self.woken(now, &self.advanced(before, now, shift, true), shift);
+        let Some(after) = core.and_then(|core| Snapshot::of(&core).ok()) else { return false };
+        let numbers = before.snapshot.state.numbers.iter().zip(&now.snapshot.state.numbers);
+        after.has_shape_of(&now.snapshot)
+            && numbers.zip(&after.state.numbers).all(|((before, now), after)| before != now || now == after)
+    }
+
+    /// The snapshot of a core with everything periodic shifted. `just_happened`: past periodic events move to the very end.
+    fn advanced(&self, before: &CoreState, now: &CoreState, shift: Shift<'_>, just_happened: bool) -> Snapshot {
+        let clock = self.nodes[now.node].clock;
+        let (from, to) = (clock.shows(self.now).0, clock.shows(self.now + shift.span).0);
+        let earliest = if just_happened { to } else { 0 };
+        let mut snapshot = now.snapshot.clone();
+        for (number, old) in snapshot.state.numbers.iter_mut().zip(&before.snapshot.state.numbers) {
+            if number != old {
+                let is_moment = *number >= SECOND && number.abs_diff(from) < MOMENT_RANGE;
+                *number =
+                    if is_moment { earliest.max(*number + (to - from)) } else { shift.sequence(*number, SEQUENCE_LAG) };
+            }
+        }
+        // Older entries stay: a peer that no longer hears this node keeps naming one of them.
+        let recent = clock.shows((self.now - shift.observed).saturating_sub(self.keepalive_ns())).0;
+        for number in &mut snapshot.log.numbers {
+            *number = if *number >= recent { *number + (to - from) } else { shift.sequence(*number, 0) };
+        }
+        snapshot
+    }
+
+    /// Restores a core and wakes it at the end of the shift. `None` if it wants to do anything.
+    fn woken(&mut self, state: &CoreState, snapshot: &Snapshot, shift: Shift<'_>) -> Option<Box<Cluster>> {
+        let mut core = Box::new(snapshot.restore().ok()?);
+        self.idle.inputs += 1;
+        core.handle(self.nodes[state.node].clock.shows(self.now + shift.span), Input::Tick);
+        matches!(core.poll(), Output::SleepUntil(_)).then_some(core)
+    }
+}
+
+/// The greatest number up to `longest` for which `succeeds` holds, by bisection; 0 if there is none.
+fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
+    let (mut good, mut bad, mut next) = (0, longest + 1, longest);
+    while next > good {
+        if succeeds(next) {
+            good = next;
+        } else {
+            bad = next;
+        }
+        next = good.midpoint(bad);
+    }
+    good
+}

@@ -1,0 +1,110 @@
+//! The world around the cores in a jump: which pending events limit it, and which move along.
+//! Not here: the cores (jump.rs).
+
+use super::jump::Shift;
+use super::{REPLICATION_ROUNDS, beat_of};
+use crate::acting::witness::Errand;
+use crate::clock::SECOND;
+use crate::network::{Medium, Weather};
+use crate::parcel::Parcel;
+use crate::queue::Queue;
+use crate::world::{Happening, World};
+use crate::{leaders, outside};
+
+/// The effect of a jump on a pending event.
+#[derive(Debug, Clone, Copy)]
+enum Treatment {
+    /// The event may change something, so the jump ends before it.
+    Limits,
+    /// The event belongs to the heartbeats, and is delayed by the length of the jump.
+    Moves,
+    /// A poll with this period that would find nothing new. Its rounds during the jump are left out.
+    Repeats(u64),
+}
+
+impl World {
+    /// The earliest time at which anything but routine can happen outside the cores.
+    pub(super) fn next_change(&mut self, round_trip: u64) -> u64 {
+        let restarts = self.said_last.iter().flatten().filter_map(beat_of).any(|beat| beat.back_within_ms.is_some());
+        if self.weather != Weather::default() || self.witness_is_counting(round_trip, restarts) {
+            return self.now;
+        }
+        let since = self.idle.baseline.as_ref().map_or(self.now, |baseline| baseline.at);
+        let queue = std::mem::replace(&mut self.queue, Queue::new());
+        let limits = queue.iter().filter(|(_, what)| matches!(self.treatment(what, since), Treatment::Limits));
+        let next = limits.map(|(at, _)| at).min().unwrap_or(u64::MAX);
+        self.queue = queue;
+        self.nodes.iter().filter_map(|node| node.paused_until).fold(next, u64::min)
+    }
+
+    pub(super) fn next_lan_arrival(&self) -> Option<u64> {
+        let on_lan =
+            |what: &Happening| matches!(what, Happening::Arrive { link, .. } if self.links[*link].1 == Medium::Lan);
+        self.queue.iter().filter(|(_, what)| on_lan(what)).map(|(at, _)| at).min()
+    }
+
+    /// `since`: the time of the baseline.
+    fn treatment(&mut self, happening: &Happening, since: u64) -> Treatment {
+        let repeats_if = |idle: bool, period: u64| if idle { Treatment::Repeats(period) } else { Treatment::Limits };
+        let moves_if = |idle: bool| if idle { Treatment::Moves } else { Treatment::Limits };
+        match happening {
+            // A frozen machine is checked again and again until it runs, and that limits the jump.
+            _ if self.held_up(happening).is_some() => Treatment::Repeats(1),
+            Happening::Arrive { parcel, .. } => moves_if(matches!(parcel, Parcel::Letter(..))),
+            Happening::Witness { errand, .. } => moves_if(matches!(**errand, Errand::Beat(_) | Errand::Answer(_))),
+            Happening::Pings { node, .. } => moves_if(self.nodes[*node].runs()),
+            Happening::Copies => moves_if(self.idle.replication_rounds >= REPLICATION_ROUNDS),
+            Happening::Asks(round) => moves_if(
+                self.idle.probes.iter().any(|p| (p.node, p.group) == (round.node, round.group) && p.ended_at > since),
+            ),
+            Happening::Pulse { node, other } => {
+                self.idle_pulse_period(*node, *other).map_or(Treatment::Limits, Treatment::Repeats)
+            }
+            Happening::Looks { node, .. } => repeats_if(self.has_reported_outside(*node), outside::ROUND),
+            Happening::Page { node, .. } => repeats_if(self.has_reported_leaders(*node), leaders::PERIOD),
+            _ => Treatment::Limits,
+        }
+    }
+
+    /// Moves everything periodic outside the cores. The clock has not jumped yet.
+    pub(super) fn shift_pending(&mut self, shift: Shift<'_>, since: u64) {
+        let (now, target) = (self.now, self.now + shift.span);
+        for (at, mut happening) in self.queue.take_all() {
+            let at = match self.treatment(&happening, since) {
+                Treatment::Limits => at,
+                Treatment::Repeats(period) => at + target.saturating_sub(at).next_multiple_of(period),
+                Treatment::Moves => {
+                    self.shift_contents(&mut happening, shift);
+                    at + shift.span
+                }
+            };
+            self.push(at, happening);
+        }
+        for wire in &mut self.wires {
+            wire.delay(shift.span, |parcel| parcel.edit(|message| shift.message(message)));
+        }
+        self.witness.skipped += shift.span;
+        // Addresses are refreshed with the first heartbeat after a quarter of their lifetime.
+        let quarter = u64::from(self.plan.lifetime_s().unwrap_or(0)) * SECOND / 4;
+        let period = quarter.max(1).next_multiple_of(self.keepalive_ns());
+        for node in self.nodes.iter_mut().filter(|node| node.runs() && node.kept_at <= now) {
+            node.kept_at += (target - node.kept_at) / period * period;
+        }
+    }
+
+    fn shift_contents(&mut self, happening: &mut Happening, shift: Shift<'_>) {
+        match happening {
+            Happening::Arrive { parcel, .. } => parcel.edit(|message| shift.message(message)),
+            Happening::Witness { errand, .. } => {
+                if let Errand::Beat(message) | Errand::Answer(message) = &mut **errand {
+                    shift.message(message);
+                }
+            }
+            Happening::Asks(round) => {
+                round.answer.iter_mut().for_each(|(at, _)| *at += shift.span);
+                self.nodes[round.node].resources[round.group].asked_until += shift.span;
+            }
+            _ => {}
+        }
+    }
+}

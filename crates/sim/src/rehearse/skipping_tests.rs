@@ -1,0 +1,109 @@
+//! Skipping idle time makes the cost of a rehearsal independent of the heartbeat rate, and changes no result.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use super::*;
+use std::time::Duration;
+
+const PAIR: &str = "bcast eth0\nbcast eth1\nnode alpha beta\n";
+const SERIAL: &str = "bcast eth0\nserial /dev/ttyS0\nnode alpha beta\n";
+const WITNESS: &str = "bcast eth0\nbcast eth1\nnode alpha beta\n#@ witness pi\n";
+const THREE: &str = "bcast eth0\nbcast eth1\nnode alpha beta gamma\n";
+
+fn stage(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> Stage {
+    let times =
+        format!("keepalive {keepalive_ms}ms\nwarntime {deadtime_ms}ms\ndeadtime {deadtime_ms}ms\ninitdead 30\n");
+    let ha_cf = format!("{times}auto_failback on\n{layout}");
+    Stage::set(Plan::from_files(&ha_cf, "alpha IPaddr2::192.0.2.36/24/eth0\n").unwrap()).unwrap()
+}
+
+/// The catalogue without random frame loss, which is not idle time.
+fn lossless(stage: &Stage) -> Vec<Incident> {
+    stage.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
+}
+
+/// Plays acts once. Returns the course of each group, and the number of inputs that the cores handled.
+fn run(stage: &Stage, acts: &[Step], lasts_ms: Option<u64>, die: u64, skips: bool) -> (Vec<Course>, u64) {
+    let mut world = stage.world.clone();
+    (world.idle.enabled, world.idle.inputs) = (skips, 0);
+    let courses = trial::play_on(&mut world, acts, lasts_ms, die);
+    (courses, world.idle.inputs)
+}
+
+/// Are the verdicts equal, and the figures within `slack_ms` of each other?
+fn agree(one: &Course, other: &Course, slack_ms: u64) -> bool {
+    let verdicts = |c: &Course| Course { outage_ms: 0, doubled_ms: 0, back_ms: 0, ..c.clone() };
+    let figures = |c: &Course| [c.outage_ms, c.doubled_ms, c.back_ms];
+    verdicts(one) == verdicts(other)
+        && one.badness().0 == other.badness().0
+        && figures(one).into_iter().zip(figures(other)).all(|(a, b)| a.abs_diff(b) <= slack_ms)
+}
+
+#[test]
+fn ten_times_the_heartbeat_rate_does_not_even_double_the_cost() {
+    for layout in [PAIR, WITNESS, THREE] {
+        let [slow, fast] = [50, 5].map(|keepalive_ms| {
+            let stage = stage(layout, keepalive_ms, 5 * keepalive_ms);
+            lossless(&stage).iter().map(|fault| run(&stage, &fault.acts, fault.lasts_ms, 1, true).1).sum::<u64>()
+        });
+        assert!(slow > 0 && fast < 2 * slow, "{layout}: {slow} inputs at 50 ms, {fast} at 5 ms");
+    }
+}
+
+#[test]
+fn frame_loss_is_limited_to_the_heartbeats_around_the_last_fault() {
+    let stage = stage(PAIR, 200, 2000);
+    let limited = |words: &str, keepalive_ms| {
+        let acts = trial::limit_loss(&stage.read(words).unwrap().1, Duration::from_millis(keepalive_ms), 300);
+        acts.iter()
+            .map(|step| (step.at_ms, catalogue::name(std::slice::from_ref(step), stage.plan())))
+            .collect::<Vec<_>>()
+    };
+    let expected = |at_ms, loss: &str| vec![(at_ms, loss.to_owned()), (5000, "kill-hands beta".to_owned())];
+    let words = "loss 20% for 60 and after 5 kill-hands beta";
+    assert_eq!(limited(words, 200), expected(0, "loss 20% for 60"));
+    assert_eq!(limited(words, 10), expected(3500, "loss 20% for 3"));
+}
+
+/// Plays acts with and without skipping, compares the results, and returns the two costs.
+fn compare(stage: &Stage, name: &str, acts: &[Step], lasts_ms: Option<u64>) -> [u64; 2] {
+    let [(short, short_cost), (full, full_cost)] = [true, false].map(|skips| run(stage, acts, lasts_ms, 1, skips));
+    // After a jump a repeated probe may be at another point of its round.
+    let slack_ms = 1000.min(stage.world.keepalive_ns() / MS * 25);
+    assert!(agree(&short[0], &full[0], slack_ms), "{name}: skipped {short:?}, played in full {full:?}");
+    [short_cost, full_cost]
+}
+
+#[test]
+fn single_faults_end_alike_with_and_without_skipping() {
+    let stages = [(SERIAL, 2000, 10_000, 1), (PAIR, 200, 2000, 1), (WITNESS, 200, 2000, 2), (THREE, 200, 2000, 5)];
+    for (layout, keepalive_ms, deadtime_ms, every) in stages.into_iter().chain([(PAIR, 10, 30, 11)]) {
+        let stage = stage(layout, keepalive_ms, deadtime_ms);
+        let (mut short, mut full) = (0, 0);
+        for fault in lossless(&stage).iter().step_by(every) {
+            let costs = compare(&stage, &fault.name, &fault.acts, fault.lasts_ms);
+            (short, full) = (short + costs[0], full + costs[1]);
+        }
+        assert!(short < full, "{layout}: nothing was skipped at {keepalive_ms} ms");
+    }
+}
+
+#[test]
+fn slow_timers_expire_on_time_while_idle_time_is_skipped() {
+    let stage = stage(PAIR, 50, 250);
+    for words in [
+        // initdead
+        "power-cut beta and kill-heart alpha",
+        // The pauses between retries
+        "start-fails beta 192.0.2.36 and power-cut alpha",
+        // The timeout of an agent
+        "hangs alpha 192.0.2.36 and standby alpha",
+        // The lifetime of an address, and repeated ARP probes
+        "kill-both alpha",
+        // A gap in the sequence numbers, and failback
+        "freeze alpha for 40 and after 45 kill-hands beta",
+    ] {
+        let words = words.replace("192.0.2.36", &stage.plan().groups()[0].key);
+        let [short, full] = compare(&stage, &words, &stage.read(&words).unwrap().1, None);
+        assert!(short < full / 2, "{words}: {short} inputs with skipping, {full} without");
+    }
+}
