@@ -6,6 +6,7 @@
 mod json;
 pub mod level;
 mod names;
+mod progress;
 pub mod replay;
 pub mod situation;
 mod table;
@@ -18,15 +19,13 @@ use crate::machine::surroundings;
 use crate::paths::Paths;
 use clap::{Args, ValueEnum};
 use names::Names;
-use std::cell::Cell;
-use std::io::{IsTerminal, Write};
+use progress::Progress;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use systole_config::{Severity, SourceFile, Sources, Surroundings};
 use systole_sim::Plan;
 use systole_sim::rehearse::{Level, Pair, Proposal, Row, Stage, proposal};
 
-const TELL_AGAIN: Duration = Duration::from_millis(200);
 /// Files that make no cluster; as in `check`.
 const ERRORS: u8 = 2;
 
@@ -74,8 +73,8 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
         Ok(stage) => stage,
         Err(why) => return fail("rehearse", &why),
     };
-    let rehearsal =
-        Rehearsal { names: Names::read(paths, stage.plan()), ..rehearse(stage, arguments.fault.as_deref()) };
+    let names = Names::read(paths, stage.plan());
+    let rehearsal = Rehearsal { names, ..rehearse(stage, arguments.fault.as_deref(), &Progress::on_stderr()) };
     if rehearsal.rows.is_empty() {
         let word = arguments.fault.as_deref().unwrap_or_default();
         return fail("rehearse", &format!("no fault has {word} in its name; `systole plan` lists them all\n"));
@@ -87,18 +86,18 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
     show(&text)
 }
 
-fn rehearse(stage: Stage, word: Option<&str>) -> Rehearsal {
+fn rehearse(stage: Stage, word: Option<&str>, progress: &Progress) -> Rehearsal {
     let (begun, jobs) = (Instant::now(), jobs());
     let asked = stage.catalogue().into_iter().filter(|incident| word.is_none_or(|word| incident.name.contains(word)));
-    let rows = stage.singles(asked.collect(), jobs, progress("single faults"));
+    let rows = stage.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {
         let level = Level::of(stage.plan(), &rows);
         // A cluster that would not serve with one medium more is none to propose.
         let proposal = {
-            let _meanwhile = Meanwhile::begin("what would raise the level");
+            let _phase = progress.phase("what would raise the level");
             proposal(stage.plan(), &level, jobs).ok().flatten()
         };
-        Whole { pairs: stage.pairs(&rows, jobs, progress("pairs of faults")), level, proposal }
+        Whole { pairs: stage.pairs(&rows, jobs, progress.counted("pairs of faults")), level, proposal }
     });
     Rehearsal { stage, names: Names::default(), rows, whole, seconds: begun.elapsed().as_secs_f64() }
 }
@@ -148,44 +147,4 @@ fn show(text: &str) -> ExitCode {
 /// One thread for each processor.
 fn jobs() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-/// Tells a person at a terminal what takes so long, and how far it is; the line is gone in the end.
-struct Meanwhile {
-    what: &'static str,
-    watched: bool,
-    told: Cell<Instant>,
-}
-
-impl Meanwhile {
-    fn begin(what: &'static str) -> Meanwhile {
-        let meanwhile = Meanwhile { what, watched: std::io::stderr().is_terminal(), told: Cell::new(Instant::now()) };
-        meanwhile.write(&format!("{what} ..."));
-        meanwhile
-    }
-
-    fn done(&self, done: usize, all: usize) {
-        if self.told.get().elapsed() >= TELL_AGAIN {
-            self.told.set(Instant::now());
-            self.write(&format!("{}: {done} of {all}", self.what));
-        }
-    }
-
-    fn write(&self, line: &str) {
-        if self.watched {
-            // Nobody who cannot read it misses it.
-            drop(write!(std::io::stderr().lock(), "\r\x1b[K{line}"));
-        }
-    }
-}
-
-impl Drop for Meanwhile {
-    fn drop(&mut self) {
-        self.write("");
-    }
-}
-
-fn progress(what: &'static str) -> impl Fn(usize, usize) {
-    let meanwhile = Meanwhile::begin(what);
-    move |done, all| meanwhile.done(done, all)
 }

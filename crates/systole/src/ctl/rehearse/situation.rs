@@ -2,7 +2,7 @@
 //! Not here: all situations at once (rehearse).
 
 use super::names::Names;
-use super::{Format, fail, jobs, json, plan, progress, show, stage, table};
+use super::{Format, Progress, fail, jobs, json, plan, show, stage, table};
 use crate::paths::Paths;
 use crate::text::clean;
 use clap::Args;
@@ -94,8 +94,10 @@ fn situation(stage: &Stage, words: &str, paths: &Paths, format: Format) -> Resul
 fn change(now: &Stage, directory: &std::path::Path, paths: &Paths, format: Format) -> Result<String, String> {
     let theirs = Paths { config_dir: Some(directory.to_owned()), ..paths.clone() };
     let then = Stage::of_kinds(plan(&theirs)?, "").map_err(|why| format!("{}: {why}\n", directory.display()))?;
-    let rehearsed = |stage: &Stage| stage.singles(stage.catalogue(), jobs(), progress("single faults"));
-    let (rows_now, rows_then) = (rehearsed(now), rehearsed(&then));
+    let progress = Progress::on_stderr();
+    let rehearsed = |stage: &Stage, phase| stage.singles(stage.catalogue(), jobs(), progress.counted(phase));
+    let rows_now = rehearsed(now, "single faults, current files");
+    let rows_then = rehearsed(&then, "single faults, new files");
     let levels = (Level::of(now.plan(), &rows_now), Level::of(then.plan(), &rows_then));
     let groups = moves(now, &then);
     let faults = differences((now, &rows_now), (&then, &rows_then));

@@ -5,7 +5,9 @@ use super::situation::tests_only as told;
 use super::*;
 use crate::protocol::level::{Faults, ProtectionLevel};
 use crate::samples;
+use rustix::fs::{Mode, OFlags};
 use std::fs;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tempfile::TempDir;
@@ -32,7 +34,7 @@ fn paths(root: &Path) -> Paths {
 #[test]
 fn the_table_of_a_cable() {
     let root = pair(MEDIA);
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"));
+    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"), &Progress::default());
     let page = table::page(&rehearsal, false);
     let (table, _) = page.rsplit_once("\n\n").unwrap();
     let expected = "\
@@ -48,7 +50,7 @@ One path: a cable, a switch, a link, one direction of it
 #[test]
 fn two_masters_stand_first_and_are_named() {
     let root = pair("bcast eth0\n");
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"));
+    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"), &Progress::default());
     let page = table::page(&rehearsal, false);
     let first = page.lines().nth(2).unwrap();
     assert!(first.contains("both nodes hold it until it is mended") && first.ends_with("SPLIT BRAIN"), "{page}");
@@ -57,12 +59,53 @@ fn two_masters_stand_first_and_are_named() {
 #[test]
 fn the_json_is_one_object() {
     let root = pair(MEDIA);
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("power-cut alpha"));
+    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("power-cut alpha"), &Progress::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     assert_eq!(value["faults"][0]["fault"], "power-cut alpha");
     assert_eq!(value["faults"][0]["verdict"], "fine");
     assert!(value["faults"][0]["groups"][0]["outage_ms"]["worst"].as_u64().unwrap() > 100);
     assert!(value.get("level").is_none(), "some faults alone give no level");
+}
+
+/// Everything that a whole rehearsal of a single node writes as its progress.
+fn progress_written(output: fs::File, mut input: fs::File) -> String {
+    let reader = std::thread::spawn(move || {
+        let mut written = Vec::new();
+        std::io::BufRead::read_until(&mut std::io::BufReader::new(&mut input), 0, &mut written).unwrap();
+        assert_eq!(written.pop(), Some(0));
+        String::from_utf8(written).unwrap()
+    });
+    let root = directory("bcast eth0\n", "alpha 192.168.1.236\n");
+    fs::write(root.path().join("ha.cf"), "bcast eth0\nnode alpha\n").unwrap();
+    rehearse(stage(&paths(root.path()), "").unwrap(), None, &Progress::on(&output));
+    std::io::Write::write_all(&mut &output, &[0]).unwrap();
+    reader.join().unwrap()
+}
+
+#[test]
+fn a_terminal_shows_every_phase_from_its_start_and_is_cleared_afterwards() {
+    let pty = systole_sys::pty::Pty::open().unwrap();
+    let terminal =
+        rustix::fs::open(&pty.path, OFlags::WRONLY | OFlags::NOCTTY | OFlags::CLOEXEC, Mode::empty()).unwrap();
+    let written = progress_written(terminal.into(), pty.master.try_clone().unwrap().into());
+    let lines: Vec<&str> = written.split("\r\x1b[K").skip(1).collect();
+    let mut rest = lines.iter();
+    for start in [
+        "single faults ...",
+        "single faults: 1 of ",
+        "what would raise the level ...",
+        "pairs of faults ...",
+        "pairs of faults: 1 of ",
+    ] {
+        assert!(rest.any(|line| line.starts_with(start)), "{start} is missing or out of order in {lines:?}");
+    }
+    assert_eq!(lines.last(), Some(&""));
+}
+
+#[test]
+fn no_progress_is_written_to_a_pipe() {
+    let (input, output) = std::io::pipe().unwrap();
+    assert_eq!(progress_written(OwnedFd::from(output).into(), OwnedFd::from(input).into()), "");
 }
 
 #[test]
@@ -208,7 +251,7 @@ fn of_many_groups_one_speaks_for_its_kind_and_any_can_be_named() {
     assert_eq!(named.owner_of("192.168.2.8"), named.owner_of("192.168.2.33"));
     let text = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
     assert!(text.contains("192.168.2.1 and 38 more like it: beta takes over"), "{text}");
-    let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"));
+    let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"), &Progress::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     let groups = value["faults"][0]["groups"].as_array().unwrap();
     assert_eq!((groups.len(), groups[39]["group"].as_str()), (40, Some("192.168.2.40")));

@@ -1,0 +1,61 @@
+//! Shows the current phase of a rehearsal, and how far it is, on one line of a terminal. The line is cleared afterwards.
+//! Not here: the results (table, json).
+
+use std::cell::Cell;
+use std::fs::File;
+use std::io::{IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
+
+/// The shortest time between two updates of the count.
+const UPDATE_EVERY: Duration = Duration::from_millis(200);
+
+/// The destination of progress lines. The default shows nothing.
+#[derive(Default)]
+pub(super) struct Progress {
+    terminal: Option<File>,
+}
+
+/// A phase that is shown until this value is dropped.
+pub(super) struct Phase<'a>(&'a Progress);
+
+impl Progress {
+    pub(super) fn on_stderr() -> Progress {
+        Progress::on(&std::io::stderr())
+    }
+
+    /// Shows nothing unless `output` is a terminal.
+    pub(super) fn on(output: &impl AsFd) -> Progress {
+        let terminal = Some(output.as_fd()).filter(IsTerminal::is_terminal);
+        Progress { terminal: terminal.and_then(|fd| fd.try_clone_to_owned().ok()).map(File::from) }
+    }
+
+    pub(super) fn phase(&self, name: &str) -> Phase<'_> {
+        self.show(&format!("{name} ..."));
+        Phase(self)
+    }
+
+    /// Begins a phase, and returns the function that is told how many of how many steps are done.
+    pub(super) fn counted(&self, name: &'static str) -> impl Fn(usize, usize) {
+        let (phase, updated) = (self.phase(name), Cell::new(None::<Instant>));
+        move |done, all| {
+            if updated.get().is_none_or(|at| at.elapsed() >= UPDATE_EVERY) {
+                updated.set(Some(Instant::now()));
+                phase.0.show(&format!("{name}: {done} of {all}"));
+            }
+        }
+    }
+
+    fn show(&self, line: &str) {
+        if let Some(mut terminal) = self.terminal.as_ref() {
+            // A terminal that is gone is no reason to stop the rehearsal.
+            drop(terminal.write_all(format!("\r\x1b[K{line}").as_bytes()));
+        }
+    }
+}
+
+impl Drop for Phase<'_> {
+    fn drop(&mut self) {
+        self.0.show("");
+    }
+}
