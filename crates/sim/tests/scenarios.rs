@@ -64,6 +64,7 @@ fn scenarios() -> Vec<PathBuf> {
     assert!(found.len() >= AT_LEAST, "only {} scenarios", found.len());
     let word = std::env::var("SCENARIO").unwrap_or_default();
     found.retain(|dir| dir.file_name().unwrap().to_string_lossy().contains(&word));
+    assert!(!found.is_empty(), "no scenario has {word} in its name");
     found.sort();
     found
 }

@@ -43,6 +43,7 @@ fn every_life_of_simulated_nodes_plays_the_same() {
 fn from_a_picture_in_the_middle_it_plays_the_same() {
     let life = lives(1, 0).into_iter().max_by_key(Vec::len).unwrap();
     let Some(Entry::Head(head)) = life.first() else { panic!("no head") };
+    assert!(life.len() > 3 * 97, "{} entries are too few to begin in the middle", life.len());
     let mut cluster = head.origin.clone().cluster();
     for (index, entry) in life.iter().enumerate().skip(1) {
         if index % 97 == 0 {
