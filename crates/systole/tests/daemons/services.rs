@@ -225,7 +225,7 @@ fn upgrade(member: &Member) {
     let settings = member.node.disk("/etc/apache2/apache2.conf");
     let text = std::fs::read_to_string(&settings).unwrap();
     std::fs::write(&settings, format!("{text}\nRedirect 503 /\n")).unwrap();
-    assert!(signal(&[apache_main(member)], Signal::USR1));
+    assert!(signal(&[member.apache_main()], Signal::USR1));
 }
 
 #[test]

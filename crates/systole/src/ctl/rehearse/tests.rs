@@ -230,7 +230,7 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
     let (sources, around) = anywhere(sources, around);
     let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..around });
     let mut checked = level::for_programs(&reading.configuration.unwrap(), &Default::default()).unwrap();
-    let found = rehearse(stage, Some("silent eth0"));
+    let found = rehearse(stage, Some("silent eth0"), &Progress::default());
     let level = Level::of(found.stage.plan(), &found.rows);
     let raise = Proposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
     // Only a rehearsal knows how long a split brain lasts.

@@ -59,7 +59,7 @@ async fn a_directory_that_is_removed_while_it_runs_is_written_again_and_told_of(
     let (mut memory, mut reports) = memory(dir.path());
     memory.remember(7);
     // The first look is over when the second begins.
-    tokio::time::sleep(AGAIN / 2).await;
+    tokio::time::sleep(AGAIN.get() / 2).await;
     std::fs::remove_dir_all(&state).unwrap();
     let text = said(&mut reports).await;
     assert!(text.contains("hb_generation, hb_uuid, life in ") && text.contains("is written again"), "{text}");
@@ -84,7 +84,7 @@ async fn what_cannot_be_written_is_told_once_tried_again_and_told_when_done() {
     std::fs::write(&state, "").unwrap();
     let (mut memory, mut reports) = memory(dir.path());
     assert!(said(&mut reports).await.starts_with("Generation 5 could not be kept: "));
-    tokio::time::sleep(AGAIN * 3).await;
+    tokio::time::sleep(AGAIN.get() * 3).await;
     std::fs::remove_file(&state).unwrap();
     let text = said(&mut reports).await;
     assert!(text.contains("can be written again"), "{text}");
