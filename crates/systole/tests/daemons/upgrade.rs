@@ -156,7 +156,9 @@ fn share_a_witness(released: &str, old: Side) {
 #[test]
 #[ignore = "make upgrade"]
 fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
-    for released in &released()[WITHOUT_WITNESS..] {
+    let versions = released().split_off(WITHOUT_WITNESS);
+    assert!(!versions.is_empty(), "{RELEASED} names no version that knows witnesses");
+    for released in &versions {
         Side::BOTH.into_iter().for_each(|old| share_a_witness(released, old));
     }
 }
