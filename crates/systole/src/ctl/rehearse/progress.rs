@@ -41,7 +41,7 @@ impl Progress {
         move |done, all| {
             if updated.get().is_none_or(|at| at.elapsed() >= UPDATE_EVERY) {
                 updated.set(Some(Instant::now()));
-                phase.0.show(&format!("{name}: {done} of {all}"));
+                phase.show(&format!("{name}: {done} of {all}"));
             }
         }
     }
@@ -54,8 +54,15 @@ impl Progress {
     }
 }
 
+impl Phase<'_> {
+    /// A method, so that a closure that calls it owns the whole phase and not just its field.
+    fn show(&self, line: &str) {
+        self.0.show(line);
+    }
+}
+
 impl Drop for Phase<'_> {
     fn drop(&mut self) {
-        self.0.show("");
+        self.show("");
     }
 }
