@@ -15,7 +15,6 @@ pub mod fault;
 pub mod figure;
 mod hosts;
 pub mod hunt;
-mod idle;
 mod jobs;
 pub mod kept;
 mod leaders;

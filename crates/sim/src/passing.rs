@@ -14,7 +14,7 @@ use systole_core::{Condition, Input, JobKind, Pulse};
 /// Woken later than this, heart takes it for a stall, as the program does.
 const STALL_NS: u64 = 100 * MS;
 /// This many events without any time passing are an endless loop.
-pub(crate) const AT_ONCE_MAX: u32 = 20_000;
+const AT_ONCE_MAX: u32 = 20_000;
 
 impl World {
     /// Lets `span` nanoseconds pass.
@@ -42,6 +42,30 @@ impl World {
         Ok(())
     }
 
+    /// Lets `span` nanoseconds pass in a rehearsal, where no judge looks on.
+    pub(crate) fn pass(&mut self, span: u64) {
+        let end = self.now + span;
+        let mut at_once = 0;
+        self.idle.note_change(self.now);
+        self.quiet = false;
+        self.stir_pulses();
+        while let Some(next) = self.next_moment().filter(|at| *at <= end && at_once <= AT_ONCE_MAX) {
+            if self.idle.enabled && self.idle.next_try < next {
+                self.now = self.now.max(self.idle.next_try);
+                self.try_to_jump(end);
+                continue;
+            }
+            at_once = if next > self.now { 0 } else { at_once + 1 };
+            self.now = next;
+            self.happen();
+            if !std::mem::replace(&mut self.quiet, true) {
+                self.stir_pulses();
+                self.note_standing();
+            }
+        }
+        self.now = end;
+    }
+
     /// Goes on to the next event, and through it.
     ///
     /// # Errors
@@ -55,7 +79,7 @@ impl World {
         self.look()
     }
 
-    pub(crate) fn next_moment(&self) -> Option<u64> {
+    fn next_moment(&self) -> Option<u64> {
         let queued = self.queue.next_at();
         let wakes = self.nodes.iter().filter(|n| n.core.is_some()).map(|n| n.paused_until.unwrap_or(n.wake));
         queued.into_iter().chain(wakes).min().map(|at| at.max(self.now))
@@ -114,7 +138,7 @@ impl World {
         Holder { node: index, excused: !node.runs() || !node.hands_up || stops || stuck }
     }
 
-    pub(crate) fn happen(&mut self) {
+    fn happen(&mut self) {
         if let Some(happening) = self.queue.due(self.now) {
             self.carry(happening);
             self.say_late();

@@ -2,6 +2,7 @@
 //! Not here: how time passes (passing.rs), jobs (jobs.rs), wires (network.rs), what goes wrong (misfortune.rs).
 
 mod happening;
+mod idle;
 
 pub(crate) use happening::Happening;
 
@@ -14,7 +15,6 @@ use crate::chronicle::Chronicle;
 use crate::clock::{Clock, MS, SECOND};
 use crate::fault::Injected;
 use crate::hosts::Host;
-use crate::idle::IdleTracker;
 use crate::leaders::Leader;
 use crate::network::{self, Fate, Medium, Recorded, Weather, Wire};
 use crate::node::{Disk, DiskManners, Node};
@@ -28,6 +28,7 @@ use crate::reader::Reader;
 use crate::refused::Places;
 use crate::tape::Tape;
 use crate::totals::{Now, Totals};
+use idle::IdleTracker;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use systole_core::{Agreed, Ask, AskId, Generation, Identity, Input, LinkName, Message, Moment, Uuid};

@@ -87,6 +87,19 @@ fn single_faults_end_alike_with_and_without_skipping() {
     }
 }
 
+/// A node that thaws distrusts a peer whose sequence numbers are far ahead. Each restart draws another first number.
+#[test]
+fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skipping() {
+    let stage = stage(SERIAL, 2000, 10_000);
+    for words in ["kill-heart beta and after 5 freeze alpha for 25", "freeze alpha for 25 and kill-heart beta"] {
+        let acts = stage.read(words).unwrap().1;
+        for die in 1..=trial::DICE {
+            let [short, full] = [true, false].map(|skips| run(&stage, &acts, Some(30_000), die, skips).0);
+            assert!(agree(&short[0], &full[0], 200), "{words}: skipped {short:?}, played in full {full:?}");
+        }
+    }
+}
+
 #[test]
 fn slow_timers_expire_on_time_while_idle_time_is_skipped() {
     let stage = stage(PAIR, 50, 250);

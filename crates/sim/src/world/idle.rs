@@ -11,15 +11,16 @@ mod snapshot;
 
 use crate::clock::{MS, SECOND};
 use crate::network::Medium;
-use crate::passing::AT_ONCE_MAX;
 use crate::world::{Happening, World};
 use jump::Baseline;
 use systole_core::{Beat, Body, Input, Message, Output, Question, Reply};
 
 /// The longest delay of a frame on a network in good condition.
 const LAN_LATENCY: u64 = MS;
-/// A shorter jump, in keepalives, costs more than it saves.
-const SHORTEST_JUMP: u64 = 3;
+/// A jump costs as much as simulating this many keepalives.
+const JUMP_COST: u64 = 10;
+/// A jump of this length pays at any keepalive, since probes and urgent heartbeats have periods of their own.
+const LONG_JUMP: u64 = 5 * SECOND;
 /// Rounds after which replication has reacted to a change: a verb runs, a write is committed, the result is reported.
 const REPLICATION_ROUNDS: u32 = 3;
 
@@ -33,7 +34,7 @@ pub(crate) struct IdleTracker {
     /// When anything but routine happened last.
     changed_at: u64,
     /// No jump is tried before this time.
-    next_try: u64,
+    pub(crate) next_try: u64,
     baseline: Option<Baseline>,
     /// The last jump ended before a timer of a core, which may change the core without any output.
     timer_pending: bool,
@@ -128,30 +129,6 @@ fn beat_of(message: &Message) -> Option<&Beat> {
 }
 
 impl World {
-    /// Lets `span` nanoseconds pass in a rehearsal, where no judge looks on.
-    pub(crate) fn pass(&mut self, span: u64) {
-        let end = self.now + span;
-        let mut at_once = 0;
-        self.idle.note_change(self.now);
-        self.quiet = false;
-        self.stir_pulses();
-        while let Some(next) = self.next_moment().filter(|at| *at <= end && at_once <= AT_ONCE_MAX) {
-            if self.idle.enabled && self.idle.next_try < next {
-                self.now = self.now.max(self.idle.next_try);
-                self.try_to_jump(end);
-                continue;
-            }
-            at_once = if next > self.now { 0 } else { at_once + 1 };
-            self.now = next;
-            self.happen();
-            if !std::mem::replace(&mut self.quiet, true) {
-                self.stir_pulses();
-                self.note_standing();
-            }
-        }
-        self.now = end;
-    }
-
     /// The time in which a heartbeat is sent, and any answer to it has arrived.
     fn round_trip(&self) -> u64 {
         let longest = self.lengths.iter().map(|(_, bytes)| *bytes as u64).max().unwrap_or(0);
@@ -163,7 +140,7 @@ impl World {
     }
 
     /// Takes the next step towards a jump, and sets the time of the step after it.
-    fn try_to_jump(&mut self, end: u64) {
+    pub(crate) fn try_to_jump(&mut self, end: u64) {
         if self.idle.timer_pending {
             self.idle.restart(self.now);
         }
@@ -176,7 +153,8 @@ impl World {
         // Whole keepalives, so that both snapshots see the same phase of the heartbeats.
         let window = round_trip.next_multiple_of(keepalive);
         let limit = self.next_change(round_trip).min(end);
-        let needed = SHORTEST_JUMP * keepalive + if self.idle.baseline.is_some() { 0 } else { window };
+        let shortest = (JUMP_COST * keepalive).min(LONG_JUMP.max(keepalive));
+        let needed = shortest + if self.idle.baseline.is_some() { 0 } else { window };
         // Repeated ARP probes stop limiting a jump only after a baseline has been taken.
         let awaits_probe = self.idle.baseline.is_none() && !self.idle.probes.is_empty();
         if limit < self.now + needed && !awaits_probe {

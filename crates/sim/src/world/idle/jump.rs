@@ -3,14 +3,13 @@
 
 use super::snapshot::Snapshot;
 use crate::brain::Brain;
-use crate::clock::SECOND;
 use crate::node::Node;
 use crate::world::World;
 use std::sync::Arc;
 use systole_core::{Body, Cluster, Input, Message, Output};
 
-/// A renewed number within this distance of the node's clock is a moment. Counters are far smaller than any moment.
-const MOMENT_RANGE: u64 = 3600 * SECOND;
+/// A renewed number above this is a moment. Counters and sequence numbers are below it.
+const MOMENT_MIN: u64 = 1 << 32;
 /// A renewed sequence number is at most this far behind the heartbeat that was the newest at the baseline.
 const SEQUENCE_LAG: u64 = 256;
 
@@ -55,6 +54,10 @@ impl Baseline {
         }
         let state = |(node, machine): (usize, &Node)| {
             let Some(Brain::Systole(core)) = &machine.core else { return None };
+            // The first moments of a clock could be taken for counters.
+            if machine.clock.shows(world.now).0 <= MOMENT_MIN + 8 * world.keepalive_ns() {
+                return None;
+            }
             Some(CoreState { node, snapshot: Snapshot::of(core).ok()?, newest_beat: core.newest_beat().0 })
         };
         let cores = world.nodes.iter().enumerate().filter(|(_, node)| node.runs()).map(state);
@@ -99,8 +102,8 @@ impl World {
         let sequences: Vec<SequenceRange> = cores().filter(|_| !buffers).map(range).collect();
         let (keepalive, observed) = (self.keepalive_ns(), self.now - baseline.at);
         let shift = |keepalives: u64| Shift { span: keepalives * keepalive, observed, sequences: &sequences };
-        let reached = furthest(longest, |keepalives| {
-            cores().all(|(before, now)| self.stays_idle(before, now, shift(keepalives)))
+        let reached = cores().fold(longest, |longest, (before, now)| {
+            furthest(longest, |keepalives| self.stays_idle(before, now, shift(keepalives)))
         });
         if reached == 0 {
             return Some(0);
@@ -137,15 +140,18 @@ impl World {
         let mut snapshot = now.snapshot.clone();
         for (number, old) in snapshot.state.numbers.iter_mut().zip(&before.snapshot.state.numbers) {
             if number != old {
-                let is_moment = *number >= SECOND && number.abs_diff(from) < MOMENT_RANGE;
-                *number =
-                    if is_moment { earliest.max(*number + (to - from)) } else { shift.sequence(*number, SEQUENCE_LAG) };
+                let is_moment = *number > MOMENT_MIN;
+                *number = if is_moment {
+                    earliest.max(number.saturating_add(to - from))
+                } else {
+                    shift.sequence(*number, SEQUENCE_LAG)
+                };
             }
         }
         // Older entries stay: a peer that no longer hears this node keeps naming one of them.
         let recent = clock.shows((self.now - shift.observed).saturating_sub(self.keepalive_ns())).0;
         for number in &mut snapshot.log.numbers {
-            *number = if *number >= recent { *number + (to - from) } else { shift.sequence(*number, 0) };
+            *number = if *number >= recent { number.saturating_add(to - from) } else { shift.sequence(*number, 0) };
         }
         snapshot
     }
@@ -159,16 +165,20 @@ impl World {
     }
 }
 
-/// The greatest number up to `longest` for which `succeeds` holds, by bisection; 0 if there is none.
+/// The greatest number up to `longest` for which `succeeds` holds, or one less; 0 if there is none.
 fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
-    let (mut good, mut bad, mut next) = (0, longest + 1, longest);
-    while next > good {
+    if longest == 0 || succeeds(longest) {
+        return longest;
+    }
+    let (mut good, mut bad) = (0, longest);
+    while bad - good > 2 {
+        // Most timers are short, so the search halves the ratio of its bounds, not their distance.
+        let next = (good.max(1) * bad).isqrt().clamp(good + 1, bad - 1);
         if succeeds(next) {
             good = next;
         } else {
             bad = next;
         }
-        next = good.midpoint(bad);
     }
     good
 }
