@@ -175,6 +175,9 @@ fn meant(member: &Member, program: &str) -> Option<u64> {
 #[ignore = "make upgrade"]
 fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     let pair = pair("on", HARESOURCES);
+    for script in files::SCRIPTS {
+        write(&pair.alpha.node, &format!("resource.d/{script}"), "#!/bin/sh\necho stopped\n", 0o755);
+    }
     let (mut wrong, mut refused_by_all) = (String::new(), Vec::new());
     let released = released();
     let programs = released.iter().enumerate().map(|(number, program)| {

@@ -22,7 +22,7 @@ const TIMES: [&str; 16] = [
     "#@ profile default\ninitdead 60\nwarntime 2\ndeadtime 20\n",
     "#@ profile tutorial\n",
     "#@ profile tutorial\ndeadtime 15\n",
-    "#@ profile tutorial\ndeadtime 4\n",
+    "#@ profile tutorial\ndeadtime 5\n",
 ];
 
 /// Further ha.cf with the usual haresources.
@@ -57,9 +57,13 @@ const GROUPS: [&str; 15] = [
     "alpha 192.168.1.236 Filesystem::/dev/sdb1::/srv/data::ocfs2\nbeta 192.168.1.237 Filesystem::/dev/sdb1::/srv/data::ocfs2\n",
     "alpha drbddisk::r0 Filesystem::/dev/drbd0::/srv/data::ext4 192.168.1.236 mysql\n",
     "alpha IPaddr::192.168.1.236/24/eth0 \\\n  IPaddr::192.168.1.237/24/eth0 apache2\n",
-    "alpha IPv6addr::fd00::99/64/eth0 192.168.1.236 systemd:haproxy.service\n",
+    "alpha IPv6addr::fd00::99/64/eth0 192.168.1.236 haproxy\n",
     "alpha 192.168.1.236\n#@ follow=http://127.0.0.1:8008/primary\n",
 ];
+
+/// The resources of [`GROUPS`] that need a script. Without one, `check` refuses the files before it looks at anything else.
+pub const SCRIPTS: [&str; 8] =
+    ["Filesystem", "drbddisk", "haproxy", "mariadb", "mysql", "postgresql", "redis-server", "slapd"];
 
 /// All of them.
 pub fn all() -> Vec<(String, String)> {
