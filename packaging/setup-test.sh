@@ -7,7 +7,7 @@
 set -eu
 
 packages="apache2 bash iproute2 util-linux"
-quick="curl dbus heartbeat nftables openssh-client openssh-server openssl resource-agents systemd"
+quick="curl dbus heartbeat nftables perl procps resource-agents systemd"
 case "${1:-}" in
 '') packages="$packages $quick" ;;
 test-full)
@@ -19,9 +19,9 @@ test-full)
     # Disks that fill up and forget, for PostgreSQL.
     packages="$packages e2fsprogs mount"
     # Fences, and a simulated board behind them.
-    packages="$packages cluster-glue fence-agents ipmitool openipmi"
-    # For packaging/moto.sh.
-    packages="$packages python3-venv"
+    packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
+    # Witnesses: a directory behind SSH, and what packaging/moto.sh needs.
+    packages="$packages openssh-client openssh-server python3-venv"
     ;;
 demo) packages="$packages nftables" ;;
 failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;
