@@ -17,6 +17,8 @@ pub mod bridge;
 pub mod protocol;
 #[path = "../../crates/systole/src/ctl/check/render.rs"]
 pub mod render;
+#[path = "../../crates/systole/src/text.rs"]
+pub mod text;
 #[path = "../../crates/systole/src/time.rs"]
 pub mod time;
 

@@ -98,20 +98,7 @@ impl Maker<'_> {
         let id = GroupId::of_key(&key);
         // All of a group that stands there twice would be found twice; that is told once.
         let fresh = !self.twin(entry, first, id);
-        let mut interfaces: Vec<String> = Vec::new();
-        let mut resources = Vec::new();
-        for word in &entry.words {
-            if too_many(self.page, self.found) {
-                return;
-            }
-            let Some(mut resource) = self.resource(word) else { continue };
-            self.find_copy(&mut resource, word);
-            let needs = self.inspect(&resource, word);
-            if let Some(name) = needs.filter(|name| !interfaces.contains(name)) {
-                interfaces.push(name);
-            }
-            resources.push(resource);
-        }
+        let Some((mut resources, interfaces)) = self.resources(entry) else { return };
         let mut retries = entry.retries;
         warm::of_group(entry, &mut resources);
         for about in &entry.about {
@@ -154,6 +141,25 @@ impl Maker<'_> {
         let (name, home) = (entry.name.clone(), entry.home.clone());
         let follow = entry.follow.as_ref().map(|follow| follow.value.clone());
         self.groups.groups.push(Group { id, key, name, home, line, resources, follow });
+    }
+
+    /// The resources of a line and the interfaces that they need. `None` once there are too many diagnostics to go on.
+    fn resources(&mut self, entry: &Entry) -> Option<(Vec<Resource>, Vec<String>)> {
+        let mut interfaces: Vec<String> = Vec::new();
+        let mut resources = Vec::new();
+        for word in &entry.words {
+            if too_many(self.page, self.found) {
+                return None;
+            }
+            let Some(mut resource) = self.resource(word) else { continue };
+            self.find_copy(&mut resource, word);
+            let needs = self.inspect(&resource, word);
+            if let Some(name) = needs.filter(|name| !interfaces.contains(name)) {
+                interfaces.push(name);
+            }
+            resources.push(resource);
+        }
+        Some((resources, interfaces))
     }
 
     fn name(&mut self, entry: &Entry) {

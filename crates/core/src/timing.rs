@@ -93,7 +93,7 @@ impl Timing {
         self.deadtime
     }
     /// How long the kernel keeps a service address that is not refreshed, in whole seconds, so that it is gone before another
-    /// node may call this one dead ([`EXPIRED_WITHIN`]). At least a second, and time for two refreshes, which come with the
+    /// node may call this one dead (`EXPIRED_WITHIN`). At least a second, and time for two refreshes, which come with the
     /// beats: with a deadtime below 2.3 s, or little above two keepalives, it may outlive the verdict by up to a second.
     /// Nothing where that would be longer than deadtime: better a fixed address than one that flickers.
     pub fn address_lifetime_s(&self) -> Option<u32> {

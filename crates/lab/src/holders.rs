@@ -194,7 +194,7 @@ impl Inner {
     }
 
     /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
-    /// earlier loss on the first, which would look like two holders.
+    /// earlier loss on the first, which would look like a split brain.
     fn collect(&self) {
         let mut book = self.book();
         let at = Instant::now();

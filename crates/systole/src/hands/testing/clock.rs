@@ -44,7 +44,7 @@ impl VirtualTime {
     /// Starts one of two clocks, in two runtimes, that wait for each other at every step.
     pub fn in_lockstep((to_other, from_other): Lockstep) -> VirtualTime {
         VirtualTime::stepping(Vec::new(), move || {
-            // When the other clock has ended, this one goes on alone.
+            // When the other clock has ended, this one no longer waits.
             let _ = to_other.send(());
             let _ = from_other.recv();
         })
