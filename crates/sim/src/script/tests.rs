@@ -28,6 +28,7 @@ fn a_line_that_is_no_act_is_named() {
         ("1 boot zoe", "line 1: zoe is no node of this cluster"),
         ("1 boot ada\n0 boot bob", "line 2: 0 is before the line above"),
         ("x boot ada", "line 1: x is no time: seconds are wanted, as 2 or 0.25"),
+        ("1 freeze ada for 99999999999", "line 1: 99999999999 s is too long: a time must be below 1000000 s"),
         ("1 dance ada", "line 1: `dance ada` is no act"),
         ("1 pause ada", "line 1: a pause needs its time: pause NODE for 3"),
         ("1 loss 200%", "line 1: 200% is no share: percent are wanted, as 20% or 0.5%"),

@@ -353,6 +353,9 @@ fn read_ask(words: &[&str]) -> Result<Ask, String> {
     })
 }
 
+/// Keeps sums of times far from an overflow of the clock, which counts nanoseconds.
+const SECONDS_MAX: u64 = 1_000_000;
+
 /// Seconds with at most three decimals.
 fn read_ms(text: &str) -> Result<u64, String> {
     let wrong = || format!("{text} is no time: seconds are wanted, as 2 or 0.25");
@@ -362,7 +365,10 @@ fn read_ms(text: &str) -> Result<u64, String> {
     }
     let (whole, part): (u64, u64) =
         (whole.parse().map_err(|_| wrong())?, format!("{part:0<3}").parse().map_err(|_| wrong())?);
-    whole.checked_mul(1000).and_then(|ms| ms.checked_add(part)).ok_or_else(wrong)
+    if whole >= SECONDS_MAX {
+        return Err(format!("{text} s is too long: a time must be below {SECONDS_MAX} s"));
+    }
+    Ok(whole * 1000 + part)
 }
 
 /// Percent with at most one decimal.
