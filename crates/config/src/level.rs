@@ -3,10 +3,11 @@
 
 mod text;
 
-use crate::configuration::{Configuration, Group, Medium};
+use crate::configuration::{Configuration, Group, Medium, Resource};
 use crate::groups::storage;
 use crate::line::keeps_up;
-use systole_core::level::{GroupSafeguards, Safeguards};
+use crate::watching::StopFail;
+use systole_core::level::{GroupSafeguards, Safeguards, Storage};
 use systole_core::{GroupSettings, LinkName, Probing};
 
 pub use text::{because, fault, line, means};
@@ -35,13 +36,18 @@ impl Configuration {
     }
 
     fn of_group(&self, settings: &GroupSettings, group: &Group) -> GroupSafeguards {
+        let ignores_failed_stop =
+            |resource: &Resource| resource.watching.stop_fail.or(self.watching.stop_fail) == Some(StopFail::Ignore);
         GroupSafeguards {
             key: settings.key.clone(),
             nodes: settings.nodes.clone(),
             interfaces: self.interfaces_of(settings, group).into_iter().map(LinkName::from).collect(),
             probed: settings.probe == Probing::On,
             needs_grant: settings.copy.is_some(),
-            storage: storage::of(&group.resources, settings.copy, settings.follows),
+            storage: match storage::of(&group.resources, settings.copy, settings.follows) {
+                Storage::SharedDisk if group.resources.iter().any(ignores_failed_stop) => Storage::UnsafeSharedDisk,
+                storage => storage,
+            },
         }
     }
 

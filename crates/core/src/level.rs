@@ -57,6 +57,8 @@ pub enum Storage {
     Local,
     /// A disk or network file system that all nodes reach.
     SharedDisk,
+    /// A shared disk in a group with `stop-fail ignore`: the peer mounts it although the unmount has failed, and nothing is fenced.
+    UnsafeSharedDisk,
     /// Replication that Systole does not control, such as `drbddisk` without `dopd`.
     UnmanagedReplica,
     /// A synchronous replica that may run standalone without a write grant (`alone=yes`).
@@ -151,7 +153,9 @@ impl Safeguards {
 
     /// Do the fences count towards the level, once they are tested? They do only where a group has a shared disk.
     pub fn relies_on_fences(&self) -> bool {
-        self.fences && self.groups.iter().any(|group| group.storage == Storage::SharedDisk)
+        let is_shared =
+            |group: &GroupSafeguards| matches!(group.storage, Storage::SharedDisk | Storage::UnsafeSharedDisk);
+        self.fences && self.groups.iter().any(is_shared)
     }
 
     fn has_fence(&self, evidence: &Evidence) -> bool {

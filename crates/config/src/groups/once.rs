@@ -73,6 +73,11 @@ pub(super) fn is_harmless_mount(resource: &Resource) -> bool {
     file_system(resource).is_some_and(|(_, options)| options.split(',').any(|option| HARMLESS.contains(&option.trim())))
 }
 
+/// Is it a file system in the memory of one node?
+pub(super) fn is_in_memory(resource: &Resource) -> bool {
+    file_system(resource).is_some_and(|(kind, _)| matches!(kind.as_str(), "tmpfs" | "ramfs"))
+}
+
 /// Is it a disk that DRBD replicates, with or without Systole?
 pub(super) fn is_replicated_disk(resource: &Resource) -> bool {
     let agent = name(resource).unwrap_or_default().to_lowercase();

@@ -3,7 +3,7 @@
 
 use super::Maker;
 use super::copy::span_of;
-use super::once::{is_database, is_harmless_mount, is_replicated_disk};
+use super::once::{is_database, is_harmless_mount, is_in_memory, is_replicated_disk};
 use crate::configuration::Resource;
 use crate::diagnostic::Severity;
 use crate::haresources::Entry;
@@ -12,9 +12,18 @@ use systole_core::right::CopySettings;
 
 /// A database is assumed to keep its files on a disk of its group, if there is one.
 pub(crate) fn of(resources: &[Resource], copy: Option<CopySettings>, follows: bool) -> Storage {
-    let disks = || resources.iter().filter(|resource| resource.is_disk() && !is_harmless_mount(resource));
+    let disks = || {
+        resources
+            .iter()
+            .filter(|resource| resource.is_disk() && !is_harmless_mount(resource) && !is_in_memory(resource))
+    };
+    let is_replicated = |disk: &Resource| disk.copy.is_some() || is_replicated_disk(disk);
     match copy {
         _ if disks().next().is_none() && database(resources, follows).is_some() => Storage::Local,
+        // The replica of a database does not cover another disk of its group.
+        Some(CopySettings { risk: false, .. }) if disks().next().is_some() && !disks().any(is_replicated) => {
+            Storage::SharedDisk
+        }
         Some(CopySettings { risk: false, .. }) => Storage::Replica,
         Some(_) => Storage::UnsafeReplica,
         None if disks().any(is_replicated_disk) => Storage::UnmanagedReplica,

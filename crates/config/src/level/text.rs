@@ -60,7 +60,7 @@ pub fn because(limit: &Limit) -> String {
         Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
         Limit::QuorumInactive => "the quorum is not in force".to_owned(),
         Limit::FenceUntested => "a fence counts only if it passed its test within a day".to_owned(),
-        Limit::UnsafeData { group, storage } => format!("{group} {}", risk(*storage)),
+        Limit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
         Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
         Limit::None => "this is the highest level".to_owned(),
     }
@@ -70,6 +70,9 @@ fn risk(storage: Storage) -> &'static str {
     match storage {
         Storage::None | Storage::Local => "has a database without a replica, which loses writes at each failover",
         Storage::SharedDisk => "has a shared disk, which needs a tested fence for every node",
+        Storage::UnsafeSharedDisk => {
+            "has a shared disk and `stop-fail ignore`, so two nodes write to it after a failed stop"
+        }
         Storage::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
         Storage::UnsafeReplica => "may run standalone without a write grant, and then loses committed writes",
         Storage::Replica => "has a replica, which needs a quorum",

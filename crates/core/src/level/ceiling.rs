@@ -14,14 +14,17 @@ pub fn ceiling(safeguards: &Safeguards, evidence: &Evidence) -> Limit {
             _ => Limit::NodeCount,
         };
     }
-    let is_unsafe = |group: &&GroupSafeguards| match group.storage {
-        Storage::None => false,
-        Storage::Replica => !quorum,
-        Storage::SharedDisk => !fence,
-        Storage::Local | Storage::UnmanagedReplica | Storage::UnsafeReplica => true,
+    let unsafe_storage = |group: &GroupSafeguards| match group.storage {
+        Storage::None => None,
+        Storage::SharedDisk if !fence => Some(Storage::SharedDisk),
+        // A group can have a replica beside its shared disk.
+        Storage::Replica | Storage::SharedDisk => (group.needs_grant && !quorum).then_some(Storage::Replica),
+        Storage::Local | Storage::UnsafeSharedDisk | Storage::UnmanagedReplica | Storage::UnsafeReplica => {
+            Some(group.storage)
+        }
     };
-    match safeguards.groups.iter().find(is_unsafe) {
-        Some(group) => Limit::UnsafeData { group: group.key.clone(), storage: group.storage },
+    match safeguards.groups.iter().find_map(|group| Some((group, unsafe_storage(group)?))) {
+        Some((group, storage)) => Limit::UnsafeData { group: group.key.clone(), storage },
         None if safeguards.groups.iter().all(|group| group.storage == Storage::None) => Limit::NoData,
         None => Limit::None,
     }

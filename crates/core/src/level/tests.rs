@@ -38,13 +38,14 @@ fn number(safeguards: &Safeguards, evidence: &Evidence) -> u8 {
 fn level_4_needs_a_safeguard_for_every_group_with_data() {
     use Storage::{Local, None, Replica, SharedDisk, UnmanagedReplica, UnsafeReplica};
     // The levels with nothing, with fences, with a quorum, and with both.
-    let table: [(&[Storage], [u8; 4]); 9] = [
+    let table: [(&[Storage], [u8; 4]); 10] = [
         (&[None], [2, 2, 3, 3]),
         (&[Local], [2, 2, 3, 3]),
         (&[UnmanagedReplica], [2, 2, 3, 3]),
         (&[UnsafeReplica], [2, 2, 3, 3]),
         (&[Replica], [2, 2, 4, 4]),
         (&[SharedDisk], [2, 4, 3, 4]),
+        (&[Storage::UnsafeSharedDisk], [2, 3, 3, 3]),
         (&[SharedDisk, None], [2, 4, 3, 4]),
         (&[SharedDisk, Replica], [2, 3, 3, 4]),
         (&[SharedDisk, Local], [2, 3, 3, 3]),
@@ -55,6 +56,15 @@ fn level_4_needs_a_safeguard_for_every_group_with_data() {
         });
         assert_eq!(found, expected, "{storage:?}");
     }
+}
+
+#[test]
+fn a_group_with_a_replica_and_a_shared_disk_needs_a_quorum_and_a_fence() {
+    let mut both = pair("eth0 eth1", &[Storage::SharedDisk]);
+    both.groups[0].needs_grant = true;
+    let found = [(false, true), (true, false), (true, true)]
+        .map(|(quorum, fences)| number(&Safeguards { quorum, fences, ..both.clone() }, &Evidence::default()));
+    assert_eq!(found, [3, 3, 4]);
 }
 
 #[test]

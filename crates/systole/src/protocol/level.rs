@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use systole_config::level as text;
 use systole_core::level::{Evidence, Raise, Safeguards, level};
+use systole_core::status::{LinkStatus, NodeStatus};
 use systole_core::{LinkName, Rule, Status};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,15 +120,32 @@ impl Derived {
     }
 }
 
+/// The links to a peer that have failed by themselves. If all are silent, the peer may be down, so only those count that had failed
+/// while it was still heard.
+fn failed_links(peer: &NodeStatus) -> impl Iterator<Item = &LinkName> {
+    let is_heard = peer.links.iter().any(|link| link.up);
+    let long_before =
+        peer.last_beat_ms.zip(peer.silence.as_ref()).map(|(age, silence)| age.saturating_add(silence.verdict_ms));
+    let failed_earlier =
+        move |link: &LinkStatus| long_before.is_some_and(|limit| link.last_beat_ms.is_none_or(|age| age > limit));
+    peer.links.iter().filter(move |link| !link.up && (is_heard || failed_earlier(link))).map(|link| &link.link)
+}
+
 impl Faults {
     pub fn of(status: &Status, found: &Found, fences: &[Fencing]) -> Faults {
-        let heard = || status.nodes.iter().filter(|node| !node.me && node.links.iter().any(|link| link.up));
-        let silent = |name| heard().flat_map(|node| &node.links).any(|link| !link.up && &link.link == name);
-        let idle = status.media.iter().filter(|medium| !medium.open || silent(&medium.link));
+        let peers = status.nodes.iter().filter(|node| !node.me);
+        let silent: Vec<&LinkName> = peers.flat_map(failed_links).collect();
+        let mut without: Vec<LinkName> = Vec::new();
+        for medium in status.media.iter().filter(|medium| !medium.open || silent.contains(&&medium.link)) {
+            // Several `ucast` lines can share an interface.
+            if !without.contains(&medium.link) {
+                without.push(medium.link.clone());
+            }
+        }
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
         let unwitnessed = status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
         let fence_untested = !fences.is_empty() && !Fencing::is_tested(fences);
-        Faults { without: idle.map(|medium| medium.link.clone()).collect(), fixed, unwitnessed, fence_untested }
+        Faults { without, fixed, unwitnessed, fence_untested }
     }
 
     fn evidence(&self) -> Evidence {

@@ -20,13 +20,21 @@ const NO_LINK: &str = "the nodes cannot hear each other";
 /// that this machine cannot use as it is; they do not count.
 pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> String {
     let safeguards = configuration.safeguards();
-    let mut text = match of(&safeguards, idle) {
-        Some((level, raise)) => Names::of(&configuration.groups).put_in(&table::of_level(&level, raise.as_ref())),
+    let found = of(&safeguards, idle);
+    let with_all_links = level(&safeguards, &Evidence::default()).map(|level| level.number());
+    let once_fixed = with_all_links.filter(|&number| found.as_ref().is_none_or(|(level, _)| level.number < number));
+    let mut text = match found {
+        Some((level, raise)) => {
+            // Repairing a link is better advice than adding one.
+            let raise = raise.filter(|_| once_fixed.is_none());
+            Names::of(&configuration.groups).put_in(&table::of_level(&level, raise.as_ref()))
+        }
         None => format!("Protection level not derived: {NO_LINK}.\n"),
     };
     if !idle.is_empty() {
         let names: Vec<String> = idle.iter().map(|link| clean(&link.0, 200)).collect();
-        text.push_str(&format!("Not counted, as no beat can pass there now: {}.\n", names.join(", ")));
+        let fixed = once_fixed.map(|number| format!(" Once that is fixed, the level is {number}.")).unwrap_or_default();
+        text.push_str(&format!("Not counted, because no heartbeat can pass there: {}.{fixed}\n", names.join(", ")));
     }
     if safeguards.relies_on_fences() {
         text.push_str("This assumes that the fences pass their tests. `systole status` shows the level in force.\n");

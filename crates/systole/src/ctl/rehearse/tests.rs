@@ -10,6 +10,7 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use systole_core::status::{SilenceStatus, Verdict};
 use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
@@ -175,6 +176,25 @@ fn the_level_in_force_follows_the_links() {
     // A dead node says nothing about the links to it.
     status.nodes.iter_mut().flat_map(|node| &mut node.links).for_each(|link| link.up = false);
     assert_eq!(found(&status).unwrap().now, None);
+    // A link that had failed before it does not begin to count again.
+    status.nodes[1].silence = Some(SilenceStatus {
+        verdict_ms: 10_000,
+        verdict: Verdict::NoUse,
+        worst_gap_ms: 0,
+        watched_s: 0,
+        lost: 0,
+        near_misses: 0,
+        own_stalls: 0,
+        worst_stall_ms: 0,
+        better_deadtime_ms: None,
+        pulse: None,
+    });
+    assert_eq!(found(&status).unwrap().now, None);
+    for last_beat_ms in [None, Some(3_600_000)] {
+        let links = status.nodes.iter_mut().flat_map(|node| &mut node.links);
+        links.filter(|link| link.link == serial).for_each(|link| link.last_beat_ms = last_beat_ms);
+        assert_eq!(found(&status).unwrap().now.map(|now| now.level), Some(0), "{last_beat_ms:?}");
+    }
     fs::remove_file(root.path().join("ha.cf")).unwrap();
     assert!(
         level::of_files(&paths(root.path()), &status.node, Faults::default()).unwrap_err().contains("cannot be read")
@@ -220,6 +240,18 @@ fn check_says_what_expire_off_costs() {
     assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
     assert!(text.contains("Not 1: if the daemon on alpha is killed, the address of"), "{text}");
     assert!(text.contains("To raise it: addresses that expire (`#@ expire on`"), "{text}");
+}
+
+#[test]
+fn check_advises_to_repair_a_link_rather_than_to_add_one() {
+    let root = pair(MEDIA);
+    let (sources, around) = surroundings::gather(&paths(root.path()));
+    let (sources, around) = anywhere(sources, around);
+    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..around });
+    let down = [systole_core::LinkName("/dev/ttyS0".into())].into();
+    let text = level::for_people(&reading.configuration.unwrap(), &down);
+    assert!(text.starts_with("Protection level 0 of 4") && !text.contains("bcast"), "{text}");
+    assert!(text.contains("/dev/ttyS0. Once that is fixed, the level is 2."), "{text}");
 }
 
 #[test]
