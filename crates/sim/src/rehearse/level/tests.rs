@@ -11,9 +11,9 @@ use files::Files;
 use std::collections::BTreeSet;
 use systole_core::level::{Evidence, Raise, level};
 
-const SEEDS: u64 = 20;
+const SEEDS: usize = 20;
 /// With `EVERY_SEED` in the environment.
-const ALL_SEEDS: u64 = 120;
+const ALL_SEEDS: usize = 120;
 
 fn stage(files: &Files) -> Stage {
     Stage::set(Plan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
@@ -69,7 +69,13 @@ fn rehearsed_raise(files: &Files, seed: u64) -> Option<Raise> {
 /// The level on which both agree, or `None` if the files are a deliberate exception.
 fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
     let files = Files::drawn(seed);
-    let (safeguards, stage) = (files.read().safeguards(), stage(&files));
+    let stage = match Stage::set(Plan::of(&files.read())) {
+        Ok(stage) => stage,
+        // A cluster that never serves has no rehearsal to compare with. `check` must have warned about it.
+        Err(_) if files.has_short_lease() => return Ok(None),
+        Err(why) => return Err(format!("seed {seed}: {why}{files}")),
+    };
+    let safeguards = files.read().safeguards();
     let (rule, found) = (level(&safeguards, &Evidence::default()).unwrap(), rehearsed(&stage, seed));
     let differ = |what: String| Err(format!("seed {seed}: {what}\nrule: {rule:?}\nrehearsal: {found:?}{files}"));
     if let Some(uncounted) = files.uncounted {
@@ -96,7 +102,7 @@ fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
 #[test]
 fn the_rule_agrees_with_the_rehearsal() {
     let seeds = if std::env::var_os("EVERY_SEED").is_some() { ALL_SEEDS } else { SEEDS };
-    let results: Vec<_> = (0..seeds).map(compare).collect();
+    let results: Vec<_> = crate::rehearse::spread(seeds, 2, |seed| compare(seed as u64), |_, _| {});
     let differences: Vec<&str> =
         results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));

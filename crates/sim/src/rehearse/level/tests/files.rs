@@ -2,7 +2,7 @@
 //! Not here: the comparison (tests.rs).
 
 use crate::random::Random;
-use systole_config::{Configuration, SourceFile, Sources, Surroundings, read};
+use systole_config::{Configuration, Reading, SourceFile, Sources, Surroundings, read};
 
 const NODES: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
 /// Address lifetimes that end well before deadtime, just before it, and after it; and times that allow no lifetime.
@@ -110,6 +110,16 @@ impl Files {
     }
 
     pub(super) fn read(&self) -> Configuration {
+        let reading = self.reading();
+        reading.configuration.unwrap_or_else(|| panic!("{self}{:#?}", reading.diagnostics))
+    }
+
+    /// Does `check` warn that a witness may not renew the lease in time?
+    pub(super) fn has_short_lease(&self) -> bool {
+        self.reading().diagnostics.iter().any(|diagnostic| diagnostic.code == "short-lease")
+    }
+
+    fn reading(&self) -> Reading {
         let file = |name: &str, text: &str| {
             Ok(SourceFile { path: name.into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 })
         };
@@ -122,8 +132,7 @@ impl Files {
         let script = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
         around.catalogue.shipped = ["drbd", "drbddisk", "Filesystem", "mysql", "job"].map(script).into();
         around.catalogue.copies = [script("drbd").1].into();
-        let reading = read(&sources, &around);
-        reading.configuration.unwrap_or_else(|| panic!("{self}{:#?}", reading.diagnostics))
+        read(&sources, &around)
     }
 }
 
