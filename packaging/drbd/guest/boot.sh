@@ -1,6 +1,7 @@
 #!/bin/sh
 # Process 1 of a guest. The kernel's command line gives $node and $number. DRBD is left down: Systole has to bring it up.
 export PATH=/usr/sbin:/usr/bin
+: "${node:?}" "${number:?}"
 mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t devtmpfs dev /dev
