@@ -42,8 +42,10 @@ impl Stranger {
     pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Stranger> {
         let log = directory.join("stranger.log");
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &log)?;
-        switch.connect(&namespace, &Card::new("eth0"))?;
+        let port = switch.connect(&namespace, &Card::new("eth0"))?;
         card_up(&namespace, address)?;
+        // Unlike a client, it sends each datagram only once.
+        switch.wait_for_link(&port, &namespace)?;
         let socket = namespace.in_network(|| {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
             socket.set_broadcast(true)?;

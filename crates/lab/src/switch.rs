@@ -77,6 +77,15 @@ impl Switch {
         Ok(Port { name })
     }
 
+    /// Waits until frames pass between `eth0` of `machine` and its port. The kernel enables both ends some time after they are set
+    /// up, and silently drops what is sent before that.
+    pub fn wait_for_link(&self, port: &Port, machine: &Namespace) -> Result<()> {
+        let until = "until ip -details link show \"$0\" | grep -q \"$1\"; do sleep 0.01; done";
+        machine.run(&["sh", "-c", until, "eth0", "state UP"], LIMIT)?.ok("waiting for the carrier")?;
+        self.namespace.run(&["sh", "-c", until, &port.name, "state forwarding"], LIMIT)?.ok("waiting for the port")?;
+        Ok(())
+    }
+
     /// Out: both ends lose the carrier at once.
     pub fn unplug(&self, port: &Port) -> Result<()> {
         self.ip(&["link", "set", &port.name, "down"])

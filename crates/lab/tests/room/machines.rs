@@ -215,9 +215,11 @@ fn a_stranger_hears_and_reaches_every_machine() {
     let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
     let from = Instant::now();
     let ears = pair.both().map(|node| node.ear().unwrap());
-    stranger.shout(b"to all").unwrap();
-    stranger.say(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
     let said = |ear: &systole_lab::Ear| ear.heard(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
+    // One after the other: two datagrams that are under way together may overtake each other.
+    stranger.shout(b"to all").unwrap();
+    wait(&pair, "the broadcast", || ears.iter().all(|ear| said(ear) == [b"to all"]));
+    stranger.say(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
     wait(&pair, "both", || said(&ears[0]) == [b"to all"] && said(&ears[1]) == [b"to all", b"to one"]);
     // And a machine that speaks to everybody is heard by the stranger.
     let shout = "socket S, PF_INET, SOCK_DGRAM, 0; setsockopt S, SOL_SOCKET, SO_BROADCAST, 1; \
