@@ -140,7 +140,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         Ok(work) => work,
         Err(why) => return refused(&why),
     };
-    let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::newer_files(&next, pid) == [KEYS])
+    let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
         && running::goes_by_these(&next) == Some(true);
     if keys_alone {
         println!("only {KEYS} has changed since the daemon began: it reads that anew, and goes on");

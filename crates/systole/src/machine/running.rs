@@ -73,15 +73,19 @@ pub fn node(paths: &Paths) -> String {
     named.nodeinfo.unwrap_or(named.uname).to_lowercase()
 }
 
-/// Which of the three files were written after the process began.
-pub fn newer_files(paths: &Paths, pid: u32) -> Vec<String> {
-    let Some(began) = began(pid) else { return Vec::new() };
-    let directory = paths.config();
-    let newer = |name: &&str| {
+/// The configuration files that differ from those which the daemon `pid` runs by. File times are only the fallback for a file whose
+/// accepted copy is missing or unreadable for this user, because the start of a process is known to a hundredth of a second only.
+pub fn changed_files(paths: &Paths, pid: u32) -> Vec<&'static str> {
+    let (directory, accepted) = (paths.config(), accepted::directory(&paths.state_dir));
+    let is_newer = |name: &str| {
         let written = fs::metadata(directory.join(name)).and_then(|file| file.modified());
-        written.is_ok_and(|written| written > began)
+        written.ok().zip(began(pid)).is_some_and(|(written, began)| written > began)
     };
-    ["ha.cf", "haresources", "authkeys"].into_iter().filter(newer).map(str::to_owned).collect()
+    let is_changed = |name: &&str| match fs::read(accepted.join(name)) {
+        Ok(in_force) => fs::read(directory.join(name)).ok() != Some(in_force),
+        Err(_) => is_newer(name),
+    };
+    ["ha.cf", "haresources", "authkeys"].into_iter().filter(is_changed).collect()
 }
 
 /// Does the daemon run by ha.cf and haresources as they are? One that was copied with its time may be older than the daemon, and new
@@ -125,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn only_files_written_after_the_start_of_a_process_are_newer() {
+    fn without_accepted_copies_files_written_after_the_start_of_the_process_are_changed() {
         let began = began(std::process::id()).unwrap();
         // Both figures of /proc are rounded down to a hundredth of a second.
         assert!(began < SystemTime::now() + Duration::from_millis(10));
@@ -140,8 +144,28 @@ mod tests {
             state_dir: "/nonexistent".into(),
             run_dir: directory.path().into(),
         };
-        assert_eq!(newer_files(&paths, std::process::id()), ["ha.cf"]);
+        assert_eq!(changed_files(&paths, std::process::id()), ["ha.cf"]);
         assert_eq!(pid(directory.path()), None, "nobody holds a lock there");
+    }
+
+    #[test]
+    fn the_content_of_a_file_decides_whether_it_has_changed_and_not_its_time() {
+        let room = tempfile::tempdir().unwrap();
+        let paths = Paths {
+            config_dir: Some(room.path().into()),
+            state_dir: room.path().into(),
+            run_dir: "/nonexistent".into(),
+        };
+        let accepted = accepted::directory(room.path());
+        fs::create_dir(&accepted).unwrap();
+        for name in ["ha.cf", "haresources", "authkeys"] {
+            fs::write(accepted.join(name), name).unwrap();
+            fs::write(room.path().join(name), name).unwrap();
+        }
+        assert_eq!(changed_files(&paths, std::process::id()), [""; 0]);
+        fs::write(room.path().join("authkeys"), "restored from a backup").unwrap();
+        fs::File::open(room.path().join("authkeys")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert_eq!(changed_files(&paths, std::process::id()), ["authkeys"]);
     }
 
     #[test]

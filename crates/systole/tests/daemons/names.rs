@@ -154,6 +154,8 @@ fn heartbeat_starts_and_stops_the_node() {
     pair.settled("alpha");
 
     write(&pair.alpha.node, "haresources", HARESOURCES, 0o644);
+    says(&pair, "heartbeat -r", 0, "heartbeat: Configuration unchanged.\n");
+    write(&pair.alpha.node, "haresources", &format!("{HARESOURCES}alpha 192.168.1.237/24/eth0\n"), 0o644);
     refuses(&pair, "heartbeat -r", 1, "changed since the daemon started: haresources");
     write(&pair.alpha.node, "authkeys", "auth 1\n", 0o600);
     refuses(&pair, "heartbeat -r", 6, "the node runs on as it was started");

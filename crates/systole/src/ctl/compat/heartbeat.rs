@@ -132,20 +132,13 @@ fn reload(paths: &Paths) -> ExitCode {
     if let Err(code) = start::good_files(paths, "the node runs on as it was started") {
         return code;
     }
-    let newer = running::newer_files(paths, pid);
-    if newer.is_empty() && running::goes_by_these(paths) == Some(false) {
-        eprintln!(
-            "heartbeat: the files say something else than when the daemon started, as after an older one was put back: systole reload"
-        );
-        return ExitCode::from(1);
-    }
-    if newer.is_empty() {
+    let changed = running::changed_files(paths, pid).join(", ");
+    if changed.is_empty() {
         println!("heartbeat: Configuration unchanged.");
         return ExitCode::SUCCESS;
     }
-    let newer = newer.join(", ");
     eprintln!(
-        "heartbeat: changed since the daemon started: {newer}. Files are read at a start only: \
+        "heartbeat: changed since the daemon started: {changed}. Files are read at a start only: \
          systole reload, on the node that serves nothing first"
     );
     ExitCode::from(1)
