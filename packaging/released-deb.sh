@@ -14,6 +14,8 @@ git archive "$1" | tar x -C "$tree"
 # Neither its own build, nor its manual, nor its tests. The script of the first version does not read SYSTOLE_PROGRAM.
 sed -i "/^cargo build /d; s|^program=.*/release/systole$|program=$program|; /xtask manual/d; /test-deb\.sh\|test-install\.sh/d" \
     "$tree/packaging/build-deb.sh"
+# Without the manual there are no completions to move.
+[ ! -e "$tree/packaging/pack.sh" ] || sed -i '/ mv .*site-functions/d' "$tree/packaging/pack.sh"
 # To compress a debug program takes half a minute, and this package never leaves the machine.
 (cd "$tree" && SYSTOLE_PROGRAM=$program DPKG_DEB_COMPRESSOR_TYPE=none CARGO_TARGET_DIR=$tree/target packaging/build-deb.sh)
 mv "$tree"/target/debian/systole_*.deb "$package"
