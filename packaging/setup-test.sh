@@ -21,7 +21,7 @@ test-full)
     # Fences, and a simulated board behind them.
     packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
     # Witnesses: a directory behind SSH, and what packaging/moto.sh needs.
-    packages="$packages openssh-client openssh-server python3-venv"
+    packages="$packages dropbear-bin openssh-client openssh-server python3-venv"
     ;;
 demo) packages="$packages nftables" ;;
 failover) packages="$packages corosync corosync-qdevice corosync-qnetd heartbeat keepalived nftables pacemaker pacemaker-cli-utils resource-agents" ;;

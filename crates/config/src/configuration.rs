@@ -45,6 +45,9 @@ pub struct Configuration {
     /// The devices that this node uses against others, in the order in which they are tried, and those of others against it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fences: Vec<crate::Fence>,
+    /// The numbers of the fence lines in ha.cf that name no node, and so switch nothing off.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub idle_fence_lines: Vec<usize>,
     /// `#@ web`: where the page for browsers is served; each node has those addresses that are its own.
     #[serde(default)]
     pub web: Vec<SocketAddr>,

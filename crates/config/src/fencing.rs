@@ -10,6 +10,7 @@ use crate::{ha_cf, nodes, suggest};
 use std::path::{Path, PathBuf};
 use systole_core::NodeName;
 
+const UNKNOWN_NODE: &str = "fence-unknown-node";
 /// Plugins of cluster-glue whose parameters hold no password.
 const OPEN: &str = "null ssh suicide meatware rps10 rcd_serial apcsmart nw_rpc100s ibmhmc external/ssh external/libvirt \
                     external/xen0 external/xen0-ha external/kdumpcheck";
@@ -73,7 +74,7 @@ pub(crate) fn check(
                 Some(near) => format!("probably `{near}` was meant"),
                 None => "not in a `node` line".to_owned(),
             };
-            found.push(page.at_masked(Severity::Warning, "fence-unknown-node", &word.span, message).label(label));
+            found.push(page.at_masked(Severity::Warning, UNKNOWN_NODE, &word.span, message).label(label));
         }
         let here = me.is_some_and(|me| is_used(said, nodes, me));
         let doubts = of_line(&said.device, source).into_iter();
@@ -89,6 +90,15 @@ pub(crate) fn check(
         let diagnostic = Diagnostic::of_file(Severity::Warning, "fence-one-sided", page.file, page.path, message);
         found.push(diagnostic.note(format!("add a line: #@ fence {node} ...")));
     }
+}
+
+/// The lines that [`check`] has found to name no node.
+pub(crate) fn idle_lines(found: &[Diagnostic]) -> Vec<usize> {
+    found
+        .iter()
+        .filter(|found| found.code == UNKNOWN_NODE)
+        .filter_map(|found| Some(found.place.as_ref()?.line))
+        .collect()
 }
 
 /// A code, what is wrong, and what to do.

@@ -91,7 +91,10 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
     let sound = !found.iter().any(|d| d.severity == Severity::Error);
     let (configuration, authkeys) = match (main, groups, keys) {
         (Some(main), Some(groups), Some(keys)) if sound => match assemble(main, groups, path_of(&sources.ha_cf)) {
-            Some(configuration) => (Some(Configuration { protection: keys.protection(), ..configuration }), Some(keys)),
+            Some(configuration) => {
+                let (protection, idle_fence_lines) = (keys.protection(), fencing::idle_lines(&found));
+                (Some(Configuration { protection, idle_fence_lines, ..configuration }), Some(keys))
+            }
             None => (None, None),
         },
         _ => (None, None),
@@ -236,6 +239,7 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
         expire: file.expire,
         witness,
         fences,
+        idle_fence_lines: Vec::new(),
         web: file.web,
         notify: file.notify,
         watching: file.services.watching,

@@ -116,5 +116,5 @@ pub(crate) fn of(witness: Option<&Witness>, nodes: &[NodeName], timing: &Timing)
     let mut names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     names.sort_unstable();
     let digest = GroupId::of_key(&format!("{voice} {} {}", names.join(" "), timing.deadtime().as_micros())).0;
-    Some(Third { voice, digest })
+    Some(Third { voice, digest, extended: true })
 }

@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 /// The version of the beat's meaning that this code speaks. A peer with a higher one is still understood
 /// as far as these fields go.
-pub const BEAT_VERSION: u16 = 6;
+pub const BEAT_VERSION: u16 = 7;
+/// The version of a beat with a challenge or a response. It is sent only to a peer that has announced that it understands it.
+pub const BEAT_WITH_CHALLENGE: u16 = 7;
 /// The version of a beat that speaks of copies.
 pub const BEAT_WITH_COPIES: u16 = 6;
 /// The version of a beat with a vote, and without copies.

@@ -114,6 +114,7 @@ impl Cluster {
             Input::Reply(Reply::Outside { interface, hosts }) => self.seen_outside(interface, hosts),
             Input::Reply(Reply::Pulse { echo, node }) => self.heard_pulse(node.as_ref(), echo),
             Input::Reply(Reply::Folder { answer }) => self.heard_folder(answer),
+            Input::Reply(Reply::Challenged { result }) => self.heard_challenge(result),
             Input::Reply(Reply::Right { copy, line }) => self.heard_line(copy, line),
             Input::Reply(Reply::Fenced { node, off }) => self.heard_fence(node, off),
             Input::RightsWritten { records } => self.records_written(&records),

@@ -76,7 +76,7 @@ pub struct Evidence {
     pub expiry_failed: bool,
     /// The configured quorum is not in force.
     pub quorum_inactive: bool,
-    /// A fence has not passed its test within a day.
+    /// A node has no fence that has passed its test and answers.
     pub fence_untested: bool,
 }
 
@@ -105,7 +105,7 @@ pub enum Limit {
     NodeCount,
     /// The configured quorum is not in force.
     QuorumInactive,
-    /// The fence of a shared disk has not passed its test within a day.
+    /// The fence of a shared disk has not passed its test, or does not answer.
     FenceUntested,
     /// The group can lose committed writes, or have two writers.
     UnsafeData { group: String, storage: Storage },

@@ -2,6 +2,7 @@
 //! The observer reads the cluster and stands outside it, so a recording plays the same without it.
 //! Not here: the periods of one group (track.rs), the spelling of remarks (systole-wire).
 
+mod quorum;
 mod track;
 
 use crate::beat::{ClaimState, Fitness};
@@ -9,6 +10,7 @@ use crate::cluster::Cluster;
 use crate::group::State;
 use crate::message::Message;
 use crate::names::{Generation, GroupId, NodeName};
+use crate::output::Event;
 use crate::peer::{Peer, Presence};
 use crate::question::{Known, Wire};
 use crate::status::{KeyUse, Period, Status, Wait};
@@ -56,6 +58,7 @@ pub struct Observer {
     owed: usize,
     turn: usize,
     next_round: Moment,
+    quorum: quorum::Notifier,
 }
 
 /// What one life of a peer has said of itself.
@@ -77,6 +80,7 @@ impl Observer {
             owed: 0,
             turn: 0,
             next_round: cluster.clock.now,
+            quorum: quorum::Notifier::default(),
         }
     }
 
@@ -145,6 +149,11 @@ impl Observer {
         changed.then(|| Periods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
     }
 
+    /// The event for people if the quorum has stopped working, or works again. Cheap enough to be called after every input.
+    pub fn changed_quorum(&mut self, cluster: &Cluster) -> Option<Event> {
+        self.quorum.changed(cluster).map(|check| Event::Safeguard { check })
+    }
+
     /// Takes what the previous daemon knew. It counts only before hands has looked at the groups.
     pub fn recall(&mut self, cluster: &Cluster, Periods { at, groups }: Periods) {
         for (group, period) in groups.into_iter().filter(|_| at <= cluster.life.started) {
@@ -162,9 +171,14 @@ impl Observer {
             let fits = |period: &Period| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
             group.period = track.period(cluster.clock.now).filter(fits);
             group.waits = wait(cluster, index).filter(|_| group.owners.is_empty());
+            group.partition = quorum::partition(cluster, index, group.owners.is_empty());
         }
+        status.safeguards.extend(cluster.quorum_check());
         for node in &mut status.nodes {
-            let life = cluster.peers.get(&node.name).and_then(|peer| peer.life.generation);
+            let peer = cluster.peers.get(&node.name);
+            node.stopped = peer.is_some_and(|peer| peer.presence == Presence::Left);
+            node.seen_by = peer.and_then(|peer| cluster.who_still_hears(peer));
+            let life = peer.and_then(|peer| peer.life.generation);
             let told = self.told.get(&node.name).filter(|told| told.life == life);
             node.version = if node.me { Some(&self.version) } else { told.map(|told| &told.version) }.cloned();
             node.keys = if node.me { self.keys } else { told.and_then(|told| told.keys) };
@@ -215,7 +229,7 @@ fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
     }
     let peer = cluster.judged().find(|peer| !peer.is_alive())?;
     let verdict = match peer.presence {
-        _ if peer.is_blocked(group.settings.id) => return None,
+        _ if peer.is_blocked(group.settings.id) || quorum::needs_more_than_time(cluster, index, peer) => return None,
         Presence::NeverHeard => peer.heard.silence.reaches(peer.first_patience(cluster.settings.timing)),
         Presence::Dead(_) => cluster.clock.now,
         Presence::Alive { .. } | Presence::Left => return None,

@@ -8,6 +8,7 @@ use crate::job::Job;
 use crate::message::{Hold, Message, NodeState};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::question::{Question, Wire};
+use crate::readiness::Check;
 use crate::right::{Record, Steer};
 use crate::time::Moment;
 use crate::vote::{Agreed, Rule};
@@ -254,6 +255,15 @@ pub enum Event {
     Rule {
         rule: Rule,
         why: String,
+    },
+    /// The newest number in the witness store is lower than one that existed before.
+    StoreRolledBack {
+        from: u64,
+        to: u64,
+    },
+    /// A safeguard has stopped working, or works again. Told by the observer.
+    Safeguard {
+        check: Check,
     },
     /// No other voice answers, so the addresses are off; `over`: one has answered, and they are back.
     StandsBack {

@@ -101,6 +101,9 @@ pub(crate) struct Peer {
     pub(crate) known_off: bool,
     #[serde(default)]
     pub(crate) fencing: Fencing,
+    /// Since when it says that it holds nothing and hears no other voter.
+    #[serde(default)]
+    pub(crate) isolated_since: Option<Moment>,
     /// Counts until its present life is proven.
     pub(crate) unstopped: Unstopped,
 }
@@ -125,6 +128,7 @@ impl Peer {
             away: None,
             known_off: false,
             fencing: Fencing::default(),
+            isolated_since: None,
             unstopped: Unstopped::remembered(unstopped),
         }
     }

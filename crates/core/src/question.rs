@@ -4,8 +4,9 @@
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::pulse::Echo;
 use crate::right::Line;
-use crate::vote::Newest;
+use crate::vote::{Challenge, Newest};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// A question to other machines. Each has its [`Reply`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +21,8 @@ pub enum Question {
     Pulse { node: NodeName, links: Vec<LinkName> },
     /// Which is the newest number in the folder, after trying to create that one? Without one, whether the folder takes any.
     Folder { create: Option<Creation> },
+    /// Write a challenge to the witness store, or verify the peer's.
+    Challenge { step: ChallengeStep },
     /// Which is the newest line of this copy in the folder, after trying to take that number for this node?
     Right { copy: GroupId, number: u64 },
     /// Is the machine of this node off? With `shoot` it is switched off first.
@@ -51,6 +54,9 @@ pub enum Reply {
     Folder {
         answer: Result<(Newest, Made), String>,
     },
+    Challenged {
+        result: ChallengeResult,
+    },
     /// With the mark of the folder; nothing where it gave no answer.
     Right {
         copy: GroupId,
@@ -61,6 +67,53 @@ pub enum Reply {
         node: NodeName,
         off: Result<(), String>,
     },
+}
+
+/// One half of the challenge that proves that both nodes use the same witness store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChallengeStep {
+    /// Write a random value under the next name of this node, and read it back.
+    Post,
+    /// Try to create the name of the peer's challenge, and read its value.
+    Verify(Challenge),
+}
+
+/// The result of a [`ChallengeStep`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChallengeResult {
+    Posted(Challenge),
+    Verified,
+    /// The peer has written a newer challenge meanwhile.
+    Superseded,
+    /// The store has answered, and the answer shows that it cannot be a witness.
+    Failed(StoreFault),
+    /// The store has not answered, or with an error. The text is for people.
+    Error(String),
+}
+
+/// A way in which a witness store that answers is broken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StoreFault {
+    LostWrite,
+    NotShared,
+    ForeignWriter,
+}
+
+impl fmt::Display for StoreFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            StoreFault::LostWrite => "a write that it accepted cannot be read back: is its disk full?",
+            StoreFault::NotShared => {
+                "one node does not see what the other has written: they use different stores, or a mount answers from its cache"
+            }
+            StoreFault::ForeignWriter => {
+                "another cluster with a node of the same name writes to it: give each cluster a directory of its own"
+            }
+        })
+    }
 }
 
 /// A number for the folder.

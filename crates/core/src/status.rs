@@ -1,14 +1,18 @@
 //! The whole picture at one moment, for `systole status`.
 //! Not here: how it is printed.
 
+mod quorum;
+
+pub use quorum::{VoiceStatus, VoicesStatus, Witnessed};
+
 use crate::beat::{ClaimState, Fitness};
 use crate::job::Warmth;
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, LinkName, NodeName};
 use crate::outside::{Lead, Power};
 use crate::pulse::Protocol;
+use crate::readiness::Check;
 use crate::right::Arbiter;
-use crate::vote::Rule;
 use serde::{Deserialize, Serialize};
 
 /// What one node knows, each fact with its age where it has one. Ages are in milliseconds.
@@ -32,42 +36,9 @@ pub struct Status {
     /// Nothing without a third voice.
     #[serde(default)]
     pub voices: Option<VoicesStatus>,
-}
-
-/// Which rule is in force here, and what the other two voices say.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoicesStatus {
-    pub rule: Rule,
-    pub voices: Vec<VoiceStatus>,
-    /// For how long this node may hold groups without another answer; nothing where it needs none.
-    pub lease_ms: Option<u64>,
-    /// Its addresses are off until a voice answers.
-    pub stands_back: bool,
-    /// It needs no other voice: a person has said that both are gone, or the other two nodes have left.
-    pub vouched: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoiceStatus {
-    pub name: String,
-    /// It is no node.
-    pub witness: bool,
-    /// Age of its newest word.
-    pub word_ms: Option<u64>,
-    /// The node that it counts out.
-    pub out: Option<NodeName>,
-    /// Why the third voice cannot count because of it.
-    pub trouble: Option<String>,
-}
-
-/// One node as a witness machine hears it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witnessed {
-    pub node: NodeName,
-    pub last_beat_ms: Option<u64>,
-    /// The one that it said last.
-    pub rule: Option<Rule>,
-    pub out: bool,
+    /// The evidence for each safeguard. The observer adds the quorum, and hands the fences.
+    #[serde(default)]
+    pub safeguards: Vec<Check>,
 }
 
 /// Until its end nothing is restarted, moved or taken.
@@ -110,6 +81,12 @@ pub struct NodeStatus {
     /// Older programs do not say it.
     #[serde(default)]
     pub keys: Option<KeyUse>,
+    /// It has shut down cleanly. The observer adds this and the next field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
+    /// The witness or node that still hears it, while this node does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seen_by: Option<String>,
 }
 
 /// The key that a node signs with, and the one that it is changing to.
@@ -262,6 +239,9 @@ pub struct GroupStatus {
     pub period: Option<Period>,
     #[serde(default)]
     pub waits: Option<Wait>,
+    /// What the quorum means for it while a peer is unreachable. The observer adds this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub partition: Option<Partition>,
     pub home: NodeName,
     /// Every node that holds it now, as far as known here; more than one is trouble, and shown.
     pub owners: Vec<NodeName>,
@@ -331,6 +311,18 @@ pub enum Wait {
     Unheard { node: NodeName, left_ms: u64 },
     /// The group failed here, and pauses before the next try.
     Retry { left_ms: u64 },
+}
+
+/// The standing of a group while a peer is unreachable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Partition {
+    /// This node would start the group and cannot get a vote against `silent`. No wait ends that.
+    NoQuorum { silent: NodeName },
+    /// `node` ran the group when it was last heard here, and `by` still hears it.
+    RunsOn { node: NodeName, by: String },
+    /// The third node hears `silent`, so it would not vote for this one.
+    NoVote { silent: NodeName },
 }
 
 /// Why it is not known where a group runs.

@@ -3,7 +3,9 @@
 
 mod asking;
 mod ballot;
+mod challenge;
 mod folder;
+mod isolation;
 mod last;
 mod lease;
 #[cfg(test)]
@@ -19,6 +21,7 @@ use crate::time::Moment;
 use crate::timing::Timing;
 use crate::vote::{Agreed, Seat, Vote};
 use ballot::Ballot;
+use challenge::state::Challenges;
 use row::Row;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -33,6 +36,12 @@ const ROUNDING: Duration = Duration::from_secs(1);
 pub(crate) struct Voices {
     /// In force, and said.
     agreed: Agreed,
+    /// The first heartbeat that announced that number.
+    #[serde(default)]
+    announced: Option<Sequence>,
+    /// The newest number of a peer that follows [`Rule::in_force`](crate::Rule::in_force).
+    #[serde(default)]
+    peer_number: Option<u64>,
     disk: Disk,
     /// The newest beats, and when each was said.
     said: VecDeque<(Sequence, Moment)>,
@@ -41,6 +50,8 @@ pub(crate) struct Voices {
     by_witness: Option<Moment>,
     contact: Contact,
     row: Row,
+    #[serde(default)]
+    challenges: Challenges,
     /// The vote of this node, where it is one of three.
     ballot: Ballot,
     /// A sign spoke against another node at that moment, and no voice has answered since.
@@ -49,6 +60,14 @@ pub(crate) struct Voices {
     withheld: Vec<GroupId>,
     /// A person has said that both other voices are gone, or the other two nodes have left.
     vouched: bool,
+    /// The second is the case: the last peer to leave has given up its vote.
+    #[serde(default)]
+    spared: bool,
+    /// [`Vote::isolated`], and the first heartbeat after the last isolation.
+    #[serde(default)]
+    isolated: bool,
+    #[serde(default)]
+    rejoined: Option<Sequence>,
     /// When that person said it, while it does not count yet: a voice that has just died still passes for present.
     #[serde(default)]
     vouching: Option<Moment>,
@@ -82,6 +101,12 @@ struct Contact {
     apart_at: Option<Moment>,
     /// Why a folder does not serve, for people.
     trouble: Option<String>,
+    /// The number of requests in a row that a store has failed.
+    #[serde(default)]
+    failures: u32,
+    /// The newest answer of a witness machine, if it has the fields of [`Vote::extended`].
+    #[serde(default)]
+    extended: Option<Vote>,
 }
 
 impl Voices {
@@ -105,16 +130,21 @@ impl Voices {
             self.said.pop_front();
         }
         self.said.push_back((number, now));
+        if self.word.is_some_and(|word| word.number == self.agreed.number) {
+            self.announced.get_or_insert(number);
+        }
     }
 
     /// Another life has other numbers.
     pub(crate) fn forget_said(&mut self) {
         self.said.clear();
+        // No heartbeat of the new life is older than the last isolation.
+        (self.announced, self.rejoined) = (None, None);
     }
 
     /// What the previous hands was asked is never answered.
     pub(crate) fn lose_hands(&mut self) {
-        (self.disk, self.row.asked) = (Disk::Unknown, None);
+        (self.disk, self.row.asked, self.challenges.asked) = (Disk::Unknown, None, None);
     }
 
     fn said_at(&self, number: Sequence) -> Option<Moment> {

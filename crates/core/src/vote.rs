@@ -12,6 +12,9 @@ pub struct Third {
     pub voice: ThirdVoice,
     /// Of all that two nodes must agree on to follow one rule: the voice, the nodes, the times.
     pub digest: u32,
+    /// This node speaks the extensions of [`Vote::extended`]. False only in recordings of versions without them.
+    #[serde(default)]
+    pub extended: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +25,13 @@ pub enum ThirdVoice {
     /// A machine that answers beats, and holds no group.
     Machine(NodeName),
     /// A store that gives each name away once. While the nodes hear each other it is only looked at, that often.
-    Folder { name: String, look_every: Duration },
+    Folder {
+        name: String,
+        look_every: Duration,
+        /// The period of the challenge that proves that both nodes use the same store.
+        #[serde(default)]
+        challenge_every: Duration,
+    },
 }
 
 impl fmt::Display for ThirdVoice {
@@ -53,6 +62,25 @@ pub enum Rule {
 impl Rule {
     pub fn of(number: u64) -> Rule {
         [Rule::Pair, Rule::Rising, Rule::Majority, Rule::Falling][(number % 4) as usize]
+    }
+
+    /// The rule of a node at that number, whose peer has last announced `peer`. A node on a middle step follows a peer that rests
+    /// on either side of it, so a peer that cannot persist its next step does not cost the pair its failover.
+    pub(crate) fn in_force(number: u64, peer: Option<u64>) -> Rule {
+        match peer {
+            Some(peer) if Rule::of(number).is_middle() && peer.abs_diff(number) == 1 => Rule::of(peer),
+            _ => Rule::of(number),
+        }
+    }
+
+    /// Must a node at that number wait until its peer has confirmed hearing it? Until then the peer may follow the previous rule.
+    pub(crate) fn awaits_confirmation(number: u64, peer: u64) -> bool {
+        Rule::of(number).is_middle() && peer == number
+    }
+
+    /// Is this a step between the two lasting rules?
+    pub fn is_middle(self) -> bool {
+        matches!(self, Rule::Rising | Rule::Falling)
     }
 
     /// The number that a node goes on to. `others`: the lowest and the highest that the other nodes say.
@@ -139,6 +167,36 @@ pub struct Vote {
     pub backs_ms: u32,
     /// From a witness machine: the mark of its book.
     pub folder: Option<Newest>,
+    /// The sender understands the fields below, honours `spares` in a pair, and follows `Rule::in_force` on a middle step.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extended: bool,
+    /// The sender holds nothing and hears no other voter. It starts nothing before its peers have heard that this is over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
+    /// From a witness machine: it cannot persist a write grant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_failed: bool,
+    /// The newest value that the sender has written to the witness store. Heartbeat version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub challenge: Option<Challenge>,
+    /// The sender's result for the newest challenge of its peer. Heartbeat version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<Response>,
+}
+
+/// A random value that one node has written to the witness store under a numbered name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Challenge {
+    pub number: u64,
+    pub value: u32,
+}
+
+/// The peer's result for a [`Challenge`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Response {
+    pub value: u32,
+    /// The peer has read the value, and the store has refused it the same name.
+    pub passed: bool,
 }
 
 impl Vote {

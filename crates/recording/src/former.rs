@@ -12,7 +12,15 @@ use systole_core::{Body, Output, Sequence};
 pub(super) type Fields = BTreeMap<String, Box<RawValue>>;
 
 /// Reasons as released versions worded them, and as they are today. Everything else of a reason is compared to the letter.
-const REWORDED: [(&str, &str); 2] = [
+const REWORDED: [(&str, &str); 4] = [
+    (
+        "hears it: look at the links between the nodes",
+        "hears it: check the links between the nodes; to force a failover, switch it off",
+    ),
+    (
+        "is silent; with more than two nodes silence is no proof, a lease is needed",
+        "is silent, and without a quorum that proves nothing among more than two nodes; if it is off for certain: systole takeover --now",
+    ),
     ("then restart the one that was changed", "then `systole reload` where it was changed"),
     ("look at media and firewalls", "look at links and firewalls"),
 ];

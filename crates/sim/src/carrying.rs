@@ -78,6 +78,7 @@ impl World {
             Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
             Output::Question(Question::Pulse { node, links }) => self.begin_pulse(index, &node, &links),
             Output::Question(Question::Folder { create }) => self.ask_folder(index, Wish::Row(create)),
+            Output::Question(Question::Challenge { step }) => self.ask_folder(index, Wish::Challenge(step)),
             Output::Question(Question::Right { copy, number }) => self.ask_folder(index, Wish::Right(copy, number)),
             Output::Question(Question::Fence { node, shoot }) => self.ask_fence(index, &node, shoot),
             Output::Steer { group, steer } => self.steer(index, group, steer),

@@ -7,7 +7,7 @@ mod witness;
 
 pub use data::draw_data;
 pub use pulse::draw_pulse;
-pub use witness::draw_harmless;
+pub use witness::{draw_half_broken, draw_harmless};
 
 use crate::fault::Fault;
 use crate::network::Medium;

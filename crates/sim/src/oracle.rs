@@ -18,6 +18,7 @@ mod maintained;
 mod numbers;
 mod placed;
 mod reach;
+pub(crate) mod ready;
 mod sleepers;
 mod starts;
 mod unserved;

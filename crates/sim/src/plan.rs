@@ -69,7 +69,7 @@ impl Plan {
             outside: true,
             pulse: true,
             deadping: timing.deadtime(),
-            third: (names.len() == 3).then_some(Third { voice: ThirdVoice::Node, digest: 7 }),
+            third: (names.len() == 3).then_some(Third { voice: ThirdVoice::Node, digest: 7, extended: true }),
             fenced: Vec::new(),
             digest: 7,
         });
@@ -159,7 +159,9 @@ impl Plan {
 
     /// The same pair with that witness.
     pub fn witnessed_by(mut self, voice: &ThirdVoice) -> Plan {
-        self.settings.iter_mut().for_each(|settings| settings.third = Some(Third { voice: voice.clone(), digest: 7 }));
+        self.settings
+            .iter_mut()
+            .for_each(|settings| settings.third = Some(Third { voice: voice.clone(), digest: 7, extended: true }));
         self
     }
 

@@ -3,8 +3,8 @@
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{Fault, Injected};
-use crate::misfortune::{draw, draw_data, draw_harmless, draw_pulse};
-use crate::oracle::{Invariant, Violation, endings};
+use crate::misfortune::{draw, draw_data, draw_half_broken, draw_harmless, draw_pulse};
+use crate::oracle::{Invariant, Violation, endings, ready};
 use crate::script::{Ending, Script};
 use crate::tape::Tape;
 use crate::totals::Totals;
@@ -53,6 +53,16 @@ pub fn run_harmless(seed: u64, told: bool) -> Report {
         world.look()
     };
     Report { seed, ..play_in(World::new(boot.plan.clone(), boot.dice, told), story).0 }
+}
+
+/// Runs a seed of half-broken parts, after which a pair that reports no problem must survive the loss of a node.
+pub fn run_ready(seed: u64, told: bool) -> Report {
+    let script = draw_half_broken(seed);
+    let story = |world: &mut World| {
+        live(world, &script)?;
+        ready::demand_readiness(world)
+    };
+    Report { seed, ..play_in(World::new(script.plan.clone(), script.dice, told), story).0 }
 }
 
 /// Runs a seed in which no group may be taken by the pulse from a machine that clients reach.

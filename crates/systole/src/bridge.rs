@@ -10,8 +10,8 @@ use systole_core::observer::Periods;
 use systole_core::record::Entry;
 use systole_core::right::{Record, Steer};
 use systole_core::{
-    Agreed, Answer, AskId, Body, Condition, Creation, Decision, Event, Generation, GroupId, Input, Job, LinkName,
-    Message, NodeName, Observed, Pause, Sequence, Uuid,
+    Agreed, Answer, AskId, Body, ChallengeStep, Condition, Creation, Decision, Event, Generation, GroupId, Input, Job,
+    LinkName, Message, NodeName, Observed, Pause, Sequence, Uuid,
 };
 
 /// No line is longer: a status of a full cluster with a thousand groups stays well below.
@@ -46,6 +46,10 @@ pub enum ToHands {
     /// Ask the folder of `#@ witness`; `Reply::Folder` comes back.
     Folder {
         create: Option<Creation>,
+    },
+    /// Write a challenge to that folder, or verify one; `Reply::Challenged` comes back.
+    Challenge {
+        step: ChallengeStep,
     },
     /// Ask that folder for the right of a copy; `Reply::Right` comes back.
     Right {

@@ -127,7 +127,7 @@ impl Media {
             Line::Udp(udp) => receive_datagrams(udp, batch, last_sent, |bytes, Received { at_ns, from }| {
                 let read = session.read_datagram(bytes);
                 if let Ok(Some(heard)) = &read {
-                    senders.learn(&heard.message.from, from.ip());
+                    senders.heard(index, &heard.message, from.ip());
                 }
                 let whose =
                     |e: Reject| (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from.ip(), why, at_ns)));

@@ -26,6 +26,8 @@ pub fn status() -> Status {
         silence: None,
         version: None,
         keys: None,
+        stopped: false,
+        seen_by: None,
     };
     let beta = NodeStatus {
         name: name("beta"),
@@ -48,6 +50,7 @@ pub fn status() -> Status {
         groups: vec![group()],
         maintenance: None,
         voices: None,
+        safeguards: Vec::new(),
     }
 }
 
@@ -60,6 +63,7 @@ fn group() -> GroupStatus {
         name: None,
         period: None,
         waits: None,
+        partition: None,
         home: name("alpha"),
         owners: vec![name("alpha")],
         elsewhere: None,

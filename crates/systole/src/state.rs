@@ -4,6 +4,7 @@
 
 pub mod accepted;
 mod disk;
+pub mod fences;
 mod forms;
 mod keep;
 mod load;

@@ -55,7 +55,7 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     }
     all.extend(group::of_groups(&status.groups, wall_ms().saturating_sub(age_ms)));
     all.extend(status.nodes.iter().filter(|node| !node.me).flat_map(node::of_node));
-    all.extend(status.voices.iter().flat_map(voices::of_voices));
+    all.extend(voices::of_quorum(status));
     for medium in status.media.iter().filter(|medium| !medium.open) {
         all.push(degraded!("link {} is not open: {}", medium.link, medium.detail));
     }

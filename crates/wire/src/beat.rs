@@ -6,7 +6,7 @@
 //! digits. WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte. Short, because a serial line at 19200
 //! baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer; version 3 adds `b`, the milliseconds within which the sender is back, and `w`, how
 //! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by;
-//! version 5 adds `v` (beat/vote.rs), version 6 `c` (beat/copy.rs).
+//! version 5 adds `v` (beat/vote.rs), version 6 `c` (beat/copy.rs), version 7 more parts of `v`.
 //! The lowest version that has words for all is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
 //! versions known here anything unexpected refuses the frame.
 
@@ -80,7 +80,7 @@ pub(crate) fn encode(beat: &Beat) -> String {
     if let Some(pause) = &beat.maintenance {
         push_pause(&mut out, pause);
     }
-    beat.vote.iter().for_each(|word| vote::push(&mut out, word));
+    beat.vote.iter().for_each(|word| vote::push(&mut out, word, beat.version));
     beat.copies.iter().for_each(|word| copy::push(&mut out, word));
     for hears in &beat.hears {
         out.extend([" h=", hears.node.as_str(), "/"]);

@@ -78,6 +78,14 @@ impl Session {
         Session { header: Header { number, ..self.header }, words: number, ..self }
     }
 
+    /// Goes on under another random `life`, and so under other keys. A process that was restored from a memory snapshot would
+    /// otherwise use its nonces a second time.
+    pub fn begin_life(&mut self, life: u64) {
+        self.header = Header { life, number: 0, ..self.header };
+        (self.word, self.words) = (None, 0);
+        self.peers.iter_mut().for_each(|peer| peer.confirmed = None);
+    }
+
     pub fn life(&self) -> u64 {
         self.header.life
     }

@@ -6,7 +6,7 @@ use super::scene::{KEYS, LINKS, LIVES, NAMES, PINGS, name, uuid};
 use super::watch::Watch;
 use arbitrary::{Result, Unstructured};
 use systole_core::message::Hold;
-use systole_core::vote::{Agreed, Cause, Motion, Newest, Seat, Vote};
+use systole_core::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
 use systole_core::{
     Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
     JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power,
@@ -283,7 +283,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
 
 fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
     let cause = *bytes.choose(&[Cause::Sign, Cause::Silence, Cause::Taken])?;
-    Ok(Vote {
+    let vote = Vote {
         third: if bytes.ratio(7, 8)? { 7 } else { 0 },
         number: *bytes.choose(&[0, 1, 2, 2, 2, 3, 4, (1 << 60) - 1, u64::MAX])?,
         reaches: bytes.arbitrary()?,
@@ -295,6 +295,17 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         spares: seat(bytes)?,
         backs_ms: *bytes.choose(&[0, 280, u32::MAX])?,
         folder: if bytes.arbitrary()? { Some(newest(bytes)?) } else { None },
+        ..Vote::default()
+    };
+    // As on the wire, the extensions are the bits of unused seats.
+    let has = |bit: u8| vote.misses & bit != 0;
+    Ok(Vote {
+        extended: has(0x80),
+        isolated: has(0x40),
+        disk_failed: has(0x20),
+        challenge: has(0x10).then_some(Challenge { number: vote.number, value: vote.backs_ms }),
+        response: has(0x08).then_some(Response { value: vote.backs_ms, passed: vote.reaches }),
+        ..vote
     })
 }
 

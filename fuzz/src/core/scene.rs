@@ -49,12 +49,13 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
         true => BTreeMap::from([(name("beta"), BTreeSet::from([GroupId::of_key(KEYS[0])]))]),
         false => BTreeMap::new(),
     };
-    let folder = ThirdVoice::Folder { name: "dir:/nas".into(), look_every: Duration::from_secs(2) };
+    let every = Duration::from_secs(2);
+    let folder = ThirdVoice::Folder { name: "dir:/nas".into(), look_every: every, challenge_every: every };
     let voice = match count {
         2 => bytes.choose(&[None, None, Some(ThirdVoice::Machine(name(NAMES[2]))), Some(folder)])?.clone(),
         _ => (count == 3).then_some(ThirdVoice::Node),
     };
-    let third = voice.map(|voice| Third { voice, digest: 7 });
+    let third = voice.map(|voice| Third { voice, digest: 7, extended: true });
     let agreed = Agreed { number: bytes.int_in_range(0..=4)?, ..Agreed::default() };
     let fenced = if bytes.ratio(1, 4)? { nodes.clone() } else { Vec::new() };
     let rights = if bytes.ratio(1, 2)? { [(GroupId::of_key(KEYS[0]), record(bytes)?)].into() } else { BTreeMap::new() };

@@ -22,6 +22,7 @@ const CODE: &str = "bad-fence";
 const FORMS: &str = "the forms are: #@ fence NODE http off=URL is=URL expect=WORD on=URL, and: #@ fence NODE fence_AGENT NAME=VALUE ...";
 const DEADLINE: &str = "deadline";
 const DEADLINES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(600);
+const PERIODS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(12 * 3600);
 /// A plug answers at once, a cloud within seconds. Agents log in first, and wait 20 s for the power by themselves.
 const HTTP_WITHIN: Duration = Duration::from_secs(30);
 const PROGRAM_WITHIN: Duration = Duration::from_secs(60);
@@ -76,14 +77,17 @@ fn device(kind: &str, rest: &str) -> Result<Device, String> {
     let within = |time: String| duration::parse(&time).ok().filter(|time| DEADLINES.contains(time));
     let deadline =
         options.take_text(DEADLINE)?.map(|time| within(time).ok_or("`deadline=` is 1s to 600s")).transpose()?;
+    let period = |time: String| duration::parse(&time).ok().filter(|time| PERIODS.contains(time));
+    let every = options.take_text("every")?.map(|time| period(time).ok_or("`every=` is 1s to 43200s")).transpose()?;
     if !is_agent {
-        return Ok(Device { way: Way::Http(http::read(options)?.into()), deadline: deadline.unwrap_or(HTTP_WITHIN) });
+        let way = Way::Http(http::read(options)?.into());
+        return Ok(Device { way, deadline: deadline.unwrap_or(HTTP_WITHIN), every });
     }
     if options.0.iter().any(|(name, _)| name == "action" || name == "option") {
         return Err("take `action=` out: a node is always switched off, and then on".to_owned());
     }
     let way = Way::Agent { program, options: options.0 };
-    let device = Device { way, deadline: deadline.unwrap_or(PROGRAM_WITHIN) };
+    let device = Device { way, deadline: deadline.unwrap_or(PROGRAM_WITHIN), every };
     if NEED_THE_NODE.contains(&device.kind()) {
         return Err("this agent needs each node to register with the disk, which Systole does not do".to_owned());
     }
@@ -115,7 +119,8 @@ pub(crate) fn stonith(page: Page<'_>, word: &Word, last: &Word, found: &mut Vec<
         found.push(diagnostic.note(form).note("`stonith -L` lists the types, `stonith -t TYPE -n` their parameters"));
     };
     let (whom, kind, parameters) = read.map_err(fault).ok()?;
-    let device = Device { way: Way::Stonith { kind: kind.text.clone(), parameters }, deadline: PROGRAM_WITHIN };
+    let device =
+        Device { way: Way::Stonith { kind: kind.text.clone(), parameters }, deadline: PROGRAM_WITHIN, every: None };
     Some(Said { whom, device, kind: kind.span.clone() })
 }
 

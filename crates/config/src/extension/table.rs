@@ -93,7 +93,7 @@ pub const EXTENSIONS: &[Extension] = &[
         Place::HaCf,
         "witness",
         "#@ witness ssh:ha@nas/ha",
-        "the third voice of a pair, so that no split makes two owners: a machine (`pi`, `pi 10.1.0.9`), or a folder (`ssh:USER@HOST/FOLDER`, `dir:/FOLDER`, `s3:https://HOST/BUCKET/FOLDER`)",
+        "the third voice of a pair, so that no split makes two owners: a machine (`pi`, `pi 10.1.0.9`), or a folder (`ssh:USER@HOST/FOLDER`, `dir:/FOLDER`, `s3:https://HOST/BUCKET/FOLDER`), or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
     ),
     free(
         Place::HaCf,

@@ -1,5 +1,9 @@
-//! `#@ witness`: a machine, or a folder that is mounted, reached by SSH, or kept in an object store.
+//! `#@ witness`: a machine, or a folder that is mounted, reached by SSH, or kept in an object store or in etcd.
 //! Not here: how it votes (systole-core), reaching it (systole).
+
+mod etcd;
+
+pub use etcd::Etcd;
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::words::{Spanned, Word};
@@ -9,8 +13,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use systole_core::{NodeName, ThirdVoice};
 
-const FORMS: &str =
-    "the forms are: NAME, NAME ADDRESS, ssh:USER@HOST/FOLDER, dir:/FOLDER, s3:https://HOST/BUCKET/FOLDER";
+const FORMS: &str = "the forms are: NAME, NAME ADDRESS, ssh:USER@HOST/FOLDER, dir:/FOLDER, s3:https://HOST/BUCKET/FOLDER, \
+                     etcd:https://HOST,HOST,HOST/PREFIX";
+/// A store is checked once in a deadtime, and no more often than this.
+const STORE_EVERY: Duration = Duration::from_secs(2);
+/// An object store bills each request. With this period its failure still shows within 30 s.
+const BUCKET_EVERY: Duration = Duration::from_secs(25);
+/// Each write stays in the history of etcd until that is compacted, and its atomicity needs no proof.
+const ETCD_CHALLENGE_EVERY: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -43,6 +53,7 @@ pub enum Folder {
         prefix: String,
         region: Option<String>,
     },
+    Etcd(Etcd),
 }
 
 impl fmt::Display for Folder {
@@ -54,6 +65,7 @@ impl fmt::Display for Folder {
             Folder::S3 { server, bucket, prefix, .. } => {
                 write!(f, "s3:{}", format!("{server}/{bucket}/{prefix}").trim_end_matches('/'))
             }
+            Folder::Etcd(etcd) => etcd.fmt(f),
         }
     }
 }
@@ -63,9 +75,13 @@ impl Witness {
         match self {
             Witness::Machine { name, .. } => ThirdVoice::Machine(name.clone()),
             Witness::Folder(folder) => {
-                // An object store charges for each request.
-                let least = Duration::from_secs(if matches!(folder, Folder::S3 { .. }) { 60 } else { 2 });
-                ThirdVoice::Folder { name: folder.to_string(), look_every: deadtime.max(least) }
+                let every = deadtime.max(STORE_EVERY);
+                let (look_every, challenge_every) = match folder {
+                    Folder::Dir { .. } | Folder::Ssh { .. } => (every, every),
+                    Folder::S3 { .. } => (BUCKET_EVERY, BUCKET_EVERY),
+                    Folder::Etcd(_) => (every, every.max(ETCD_CHALLENGE_EVERY)),
+                };
+                ThirdVoice::Folder { name: folder.to_string(), look_every, challenge_every }
             }
         }
     }
@@ -80,6 +96,13 @@ pub(super) fn ha_cf(
 ) -> Option<Spanned<Witness>> {
     let read = match values {
         [] => Err((word, "missing-value", "nothing follows")),
+        [first, options @ ..] if let Some(place) = etcd::place(&first.text) => {
+            let etcd = Etcd::parse(place).map_err(|why| (first, "bad-value", why));
+            let with = |etcd: Etcd, option| Etcd::with(etcd, option).map_err(|why| (option, "bad-value", why));
+            let etcd = etcd.and_then(|etcd| options.iter().try_fold(etcd, with));
+            let checked = etcd.and_then(|etcd| etcd.checked().map_err(|why| (first, "bad-value", why)));
+            checked.map(|etcd| Witness::Folder(Folder::Etcd(etcd)))
+        }
         [first] => parse(&first.text, None).map_err(|why| (first, "bad-value", why)),
         [first, second] => {
             let blamed = if parse(&first.text, None).is_ok() { second } else { first };
@@ -117,8 +140,8 @@ fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
         }
         ("dir", None) => return Err("the path must begin with `/`"),
         ("ssh", None) => ssh(rest)?,
-        ("http" | "https", _) => return Err("an object store needs `s3:` in front"),
-        _ => return Err("the kinds of folder are `ssh:`, `dir:` and `s3:`"),
+        ("http" | "https", _) => return Err("an object store needs `s3:` in front, and etcd `etcd:`"),
+        _ => return Err("the kinds of folder are `ssh:`, `dir:`, `s3:` and `etcd:`"),
     }))
 }
 

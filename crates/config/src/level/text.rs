@@ -59,7 +59,9 @@ pub fn because(limit: &Limit) -> String {
         Limit::NoWitness => "two nodes need a witness to decide a partition".to_owned(),
         Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
         Limit::QuorumInactive => "the quorum is not in force".to_owned(),
-        Limit::FenceUntested => "a fence counts only if it passed its test within a day".to_owned(),
+        Limit::FenceUntested => {
+            "a fence counts only once it has passed `systole fence test`, and while it answers".to_owned()
+        }
         Limit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
         Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
         Limit::None => "this is the highest level".to_owned(),

@@ -5,6 +5,7 @@ use super::asking::ANSWERS_WITHIN;
 use super::{Replica, Shelf};
 use crate::cluster::Cluster;
 use crate::command::Command::{AcceptLoss, TakeoverNow};
+use crate::node::progress::asked_at;
 use crate::output::{CopyChange, Event};
 use crate::peer::Peer;
 use crate::right::{Arbiter, Asking, Fit};
@@ -39,7 +40,9 @@ impl Cluster {
     /// Why the right does not come; nothing for as long as an answer usually takes.
     pub(crate) fn awaits_right(&self, index: usize) -> Option<String> {
         let (copy, peer) = self.replica(index)?;
-        let since = copy.changed.max(self.groups[index].account.since);
+        // An override gets its own time, however long the group has waited before it.
+        let overridden_at = asked_at(self, index).filter(|_| copy.leave.is_some());
+        let since = copy.changed.max(self.groups[index].account.since).max(overridden_at.unwrap_or_default());
         if copy.leave.is_some() && !self.clock.due(since + self.deadtime())
             || !self.clock.due(since + ANSWERS_WITHIN * 3)
         {

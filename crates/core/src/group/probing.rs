@@ -83,7 +83,14 @@ impl Cluster {
         {
             return None;
         }
-        if group.here() == ClaimState::Want && self.peers.values().any(|p| p.passes_over(group.settings.id)) {
+        // Of two nodes that probe, one gives way. It must not be the one that has the quorum.
+        if self.lacks_quorum() {
+            return None;
+        }
+        let is_open = |peer: &Peer| {
+            peer.passes_over(group.settings.id) || !self.judges_silence() && self.is_declared_off(peer, group)
+        };
+        if group.here() == ClaimState::Want && self.peers.values().any(is_open) {
             return Some(self.clock.now);
         }
         self.judged().filter_map(|peer| self.suspects(peer, group, rounds)).min()

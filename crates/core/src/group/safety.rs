@@ -41,6 +41,8 @@ pub(crate) enum Ground {
     Released { by: NodeName, because: Because },
     /// It is here since before, its address never expired, and no other machine has that: somebody is not heard yet.
     NeverGone { unheard: NodeName },
+    /// A node says that it holds nothing and hears no other voter, so a vote replaces its consent.
+    Isolated { node: NodeName },
     /// The other one is silent on all media, and we are not the isolated one.
     TwoNodeRule { silent: NodeName, wire: Asked },
     /// Two nodes, a cable to the other one went dead, and nothing of it answers.
@@ -120,7 +122,7 @@ fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
         return case.leased(ground, None);
     }
     let mut ground = Ground::Free;
-    for peer in cluster.peers.values() {
+    for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
         ground = ground.max(case.examine(peer)?);
     }
     case.conclude(ground)
@@ -136,7 +138,7 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
     let case = Case::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
     let id = case.group.settings.id;
     let mut ground = Ground::Free;
-    for peer in cluster.peers.values() {
+    for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
         let unheard = || peer.name.clone();
         let found = match (peer.presence, case.wire) {
             (Presence::NeverHeard, _) if !waited || peer.is_blocked(id) => {
@@ -191,6 +193,9 @@ impl Case<'_> {
         }
         match peer.presence {
             Presence::NeverHeard => return Err(Doubt::NotYetHeard { node: name() }),
+            Presence::Alive { .. } if cluster.isolated_since(peer).is_some() => {
+                return Ok(Ground::Isolated { node: name() });
+            }
             Presence::Alive { .. } => return self.examine_living(peer),
             Presence::Left | Presence::Dead(_) => {}
         }
@@ -199,7 +204,7 @@ impl Case<'_> {
             return Err(Doubt::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == Presence::Left;
-        let several = !cluster.judges_silence();
+        let several = !cluster.judges_silence() && !cluster.is_declared_off(peer, self.group);
         // What came back since and cannot be believed, or is not heard at all, may have taken it.
         if left && (!cluster.settings.is_pair() || cluster.counts_alone(peer)) {
             return Ok(Ground::Left { node: name() });
@@ -231,6 +236,10 @@ impl Case<'_> {
     fn examine_wire(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let (silent, unread) = (peer.name.clone(), self.cluster.unread(peer));
         let wire = match self.wire {
+            // A node without quorum sends no probe, so the missing vote is what it waits for.
+            Known::Asking if self.cluster.lacks_quorum() => {
+                return Err(self.cluster.vote_refused().unwrap_or(Doubt::AsksWire));
+            }
             Known::Asking => return Err(Doubt::AsksWire),
             Known::Said(Wire::Answered { address, by, serves }) if self.heeds_wire() => {
                 let (address, by, serves) = (address.clone(), by.clone(), *serves);
@@ -303,8 +312,8 @@ impl Case<'_> {
         if peer.speaks_anew() {
             return Err(Doubt::NotConfirmed { by: name() });
         }
-        // Our first message since our last stall. The word of a peer that has not heard it is out of date.
-        let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first);
+        // Our first message since our last stall or isolation. The word of a peer that has not heard it is out of date.
+        let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.rejoined());
         let me = Some(&cluster.settings.me);
         // A peer that has not heard us lately may hold us for dead by now, and have taken back what it gave, or taken it itself.
         let hears_us = !peer.life.lags;
@@ -352,6 +361,11 @@ impl Cluster {
     /// Frames in the name of that peer arrive and are refused: it counts as alive where nothing better is known.
     fn unread(&self, peer: &Peer) -> Option<Refusal> {
         peer.speaks_unread(self.deadtime(), &self.clock)
+    }
+
+    /// Has a person ordered the group here with `takeover --now`, and so declared that this silent peer is off?
+    pub(crate) fn is_declared_off(&self, peer: &Peer, group: &Group) -> bool {
+        peer.is_gone() && peer.fencing.is_off() && group.is_ordered_here()
     }
 
     /// A goodbye of this moment needs no witness.

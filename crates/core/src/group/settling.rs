@@ -84,11 +84,13 @@ impl Cluster {
         let keeps = |peer: &Peer| match peer.presence {
             Presence::Left => false,
             Presence::Alive { .. } => peer.is_old() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
+            _ if self.is_newcomer(peer) => false,
             Presence::NeverHeard => true,
             Presence::Dead(_) => !self.judges_silence(),
         };
         let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
-        if fitness == Fitness::Fit && held && self.peers.values().any(keeps) { Fitness::Unable } else { fitness }
+        let is_kept = self.is_isolated() || held && self.peers.values().any(keeps);
+        if fitness == Fitness::Fit && is_kept { Fitness::Unable } else { fitness }
     }
 
     fn watch_home(&mut self, index: usize) {

@@ -134,7 +134,7 @@ fn here(cluster: &Cluster, index: usize) -> Progress {
             Progress::Failed(group.account.refusal.clone().unwrap_or_else(|| "another machine has its address".into()))
         }
         (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => Progress::Failed(doubt.to_string()),
-        (_, ClaimState::Want) if let Some(doubt) = data_refused(cluster, index) => Progress::Failed(doubt.to_string()),
+        (_, ClaimState::Want) if let Some(doubt) = lasting_doubt(cluster, index) => Progress::Failed(doubt.to_string()),
         _ if let Some(why) = cluster.why_outdated(index) => Progress::Failed(why),
         _ if cluster.old_peer().is_some() && !heartbeat::may_come(cluster, index) => {
             Progress::Failed("the other node did not give it (see its log); nothing has changed".into())
@@ -143,10 +143,19 @@ fn here(cluster: &Cluster, index: usize) -> Progress {
     }
 }
 
-/// Neither the right nor a fence comes by waiting a moment.
-fn data_refused(cluster: &Cluster, index: usize) -> Option<Doubt> {
-    let lasts = |doubt: &Doubt| matches!(doubt, Doubt::NoRight { .. } | Doubt::Unfenced { .. }) && !doubt.is_passing();
-    safety::examine(cluster, index).err().filter(lasts)
+/// The reason against the start that no wait ends: a missing write grant, fence or quorum, or a peer that cannot hear the request.
+fn lasting_doubt(cluster: &Cluster, index: usize) -> Option<Doubt> {
+    // A deaf peer gets the time to give up its groups by itself, and to be outvoted.
+    let waited = asked_at(cluster, index).is_some_and(|at| cluster.clock.due(at + cluster.deadtime()));
+    match safety::examine(cluster, index).err()? {
+        doubt @ (Doubt::NoRight { .. } | Doubt::Unfenced { .. }) => Some(doubt).filter(|doubt| !doubt.is_passing()),
+        doubt @ Doubt::NeedsLease { .. } => Some(doubt),
+        Doubt::Held { by } | Doubt::NotConfirmed { by } | Doubt::WishedBy { by } if waited => {
+            let is_deaf = |peer: &Peer| cluster.known_to_hear_us(peer) == Some(false);
+            cluster.peers.get(&by).is_some_and(is_deaf).then_some(Doubt::Deaf { node: by })
+        }
+        _ => None,
+    }
 }
 
 fn said(cluster: &Cluster, ask: &Pending) -> String {

@@ -34,6 +34,7 @@ pub(crate) fn status(cluster: &Cluster) -> Status {
         groups: (0..cluster.groups.len()).filter_map(|i| group(cluster, i)).collect(),
         maintenance: cluster.maintenance_status(),
         voices: cluster.voices_status(),
+        safeguards: Vec::new(),
     }
 }
 
@@ -53,6 +54,8 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
             silence: None,
             version: None,
             keys: None,
+            stopped: false,
+            seen_by: None,
         });
     }
     cluster.peers.get(name).map(|p| peer(cluster, p))
@@ -85,6 +88,8 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
         silence: Some(silence(cluster, peer)),
         version: None,
         keys: None,
+        stopped: false,
+        seen_by: None,
     }
 }
 
@@ -137,6 +142,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         name: None,
         period: None,
         waits: None,
+        partition: None,
         here: group.here(),
         fitness: cluster.fitness(index),
         since_ms: ms(cluster.clock.now.since(group.account.since)),

@@ -1,7 +1,7 @@
 //! What this node says and when: beats on time, at once after a change, faster while somebody must answer.
 //! Not here: bytes and media.
 
-use crate::beat::{BEAT_WITH_COPIES, Beat, ClaimState, Hears};
+use crate::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_COPIES, Beat, ClaimState, Hears};
 use crate::beat::{BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS};
 use crate::cluster::Cluster;
 use crate::copies::Replica;
@@ -91,6 +91,7 @@ impl Cluster {
         let (outlook, maintenance, vote) = (self.outlook(), self.pause(), self.voices.word());
         let copies: Vec<_> = self.replicas().map(Replica::word).collect();
         let version = match pings {
+            _ if vote.is_some_and(|vote| vote.challenge.is_some() || vote.response.is_some()) => BEAT_WITH_CHALLENGE,
             _ if !copies.is_empty() => BEAT_WITH_COPIES,
             _ if vote.is_some() => BEAT_WITH_VOTE,
             _ if outlook.is_some() || maintenance.is_some() => BEAT_WITH_OUTLOOK,

@@ -50,12 +50,14 @@ impl Cluster {
 
     /// In a pair a node may act on a silence. Among more nodes a third one may still hear the silent one, so it takes a majority.
     pub(crate) fn judges_silence(&self) -> bool {
-        self.settings.is_pair() || self.rule() == Rule::Majority
+        self.settings.is_pair()
+            || self.rule() == Rule::Majority
+            || self.peers.values().any(|peer| self.is_newcomer(peer))
     }
 
     /// The peers on whose silence this node may act.
     pub(crate) fn judged(&self) -> impl Iterator<Item = &Peer> {
-        self.peers.values().filter(|_| self.judges_silence())
+        self.peers.values().filter(|peer| self.judges_silence() && !self.is_newcomer(peer))
     }
 
     /// The least silence before a sign counts against a peer, or why none counts.

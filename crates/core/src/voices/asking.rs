@@ -39,6 +39,7 @@ impl Cluster {
         if said >= self.voices.contact.answered {
             (self.voices.contact.answered, self.voices.contact.out) = (said, word.out);
             self.voices.contact.mark = mark;
+            self.voices.contact.extended = Some(word).filter(|word| word.extended && self.is_extended());
             if word.out != Some(self.seat(&self.settings.me)) {
                 self.voices.by_witness = said;
             }
@@ -54,10 +55,13 @@ impl Cluster {
         let answers = self.peers.values().filter(|peer| self.word_of(peer).is_none_or(|word| word.out != me));
         self.voices.by_node = answers.map(|peer| self.answered_by(peer)).fold(self.voices.by_node, Option::max);
         self.read_folder_word();
+        self.read_response();
+        self.read_peer_number();
         self.cast_vote();
         self.settle_rule();
         self.settle_last();
         self.settle_lease();
+        self.settle_isolation();
     }
 
     /// The partner's word about the folder counts while it answers us: then it takes nothing by an earlier number.
@@ -104,9 +108,15 @@ impl Cluster {
         self.ask_folder();
     }
 
+    /// Is that peer silent, suspected, or unable to answer?
+    pub(super) fn is_missed(&self, peer: &Peer) -> bool {
+        let late = || self.clock.due(peer.heard.silence.reaches(self.settings.timing.suspicion()));
+        !peer.is_alive() || late() || self.first_sign(peer).is_some() || self.isolated_since(peer).is_some()
+    }
+
     fn own_word(&self, third: u32) -> Vote {
-        let late = |peer: &Peer| self.clock.due(peer.heard.silence.reaches(self.settings.timing.suspicion()));
-        let missed = self.peers.values().filter(|p| !p.is_alive() || late(p) || self.first_sign(p).is_some());
+        let missed = self.peers.values().filter(|peer| self.is_missed(peer));
+        let (challenge, response) = self.challenge_word();
         let (motion, me) = (self.motion(), self.seat(&self.settings.me));
         Vote {
             third,
@@ -120,6 +130,11 @@ impl Cluster {
             spares: self.voices.agreed.spares,
             backs_ms: self.backs_ms(),
             folder: self.voices.row.newest,
+            extended: self.is_extended(),
+            isolated: self.voices.isolated,
+            disk_failed: false,
+            challenge,
+            response,
         }
     }
 
@@ -127,12 +142,16 @@ impl Cluster {
         let needs_lease =
             self.groups.iter().any(|group| !matches!(group.here(), ClaimState::Idle | ClaimState::Blocked));
         let moves = motion.is_some_and(|motion| motion.cause != Cause::Taken)
-            && self.peers.values().any(|peer| peer.is_gone() && !self.is_seconded(peer));
+            && self
+                .peers
+                .values()
+                .any(|peer| (peer.is_gone() || self.isolated_since(peer).is_some()) && !self.is_seconded(peer));
         let witness_late = self.witness_late_at().is_some_and(|at| self.clock.due(at)) && !self.is_witness_lost();
         self.rule() != Rule::Pair
             && (self.voices.doubt.is_some()
                 || needs_lease && self.is_lease_old(Duration::ZERO)
                 || moves
+                || self.is_step_unconfirmed() && self.partner().is_some_and(Peer::is_alive)
                 || witness_late)
     }
 

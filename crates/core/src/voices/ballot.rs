@@ -40,7 +40,7 @@ impl Ballot {
                 let unaware = other.word.is_some_and(|word| !word.misses(mover.seat) && !word.missed);
                 undecided && other.silence >= EXAMINED / 2 && unaware
             }
-            Cause::Silence => false,
+            Cause::Silence => undecided && !word.isolated && other.word.is_some_and(|word| word.isolated),
             Cause::Taken => undecided,
         };
         if granted {

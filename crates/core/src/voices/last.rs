@@ -1,5 +1,5 @@
-//! The last of three nodes, after the others have left in good order. The second one to leave promises, on its disk, not to count
-//! the last one out until that has heard it again. So no majority can form against the last one, and it needs no lease.
+//! The last node, after its peers have left in good order. The last peer to leave gives up its vote: it promises, on its disk, not
+//! to count the remaining node out until that has heard it again. So no majority can form against that node, and it needs no lease.
 //! Not here: writing the promise (stepping.rs).
 
 use super::Disk;
@@ -16,8 +16,20 @@ pub(super) fn stays(peer: &Peer) -> bool {
 }
 
 impl Cluster {
-    fn is_one_of_three(&self) -> bool {
-        self.third_voice() == Some(&ThirdVoice::Node) && self.rule() == Rule::Majority
+    /// Does a promise count in this cluster? In a pair with a witness, both nodes must know of it.
+    fn knows_promises(&self) -> bool {
+        let both_know = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
+        self.rule() == Rule::Majority && (self.third_voice() == Some(&ThirdVoice::Node) || both_know)
+    }
+
+    /// Will a single node remain when this one has left? In a pair this node must have released everything first, since the witness
+    /// would go on renewing its lease.
+    fn leaves_one_node(&self) -> bool {
+        if self.settings.is_pair() {
+            !self.groups.iter().any(|group| group.here().is_held())
+        } else {
+            self.peers.values().any(Peer::is_gone)
+        }
     }
 
     /// The node to which this one should be bound from now on.
@@ -27,14 +39,14 @@ impl Cluster {
             let heard_us = |peer: &Peer| Some(self.seat(&peer.name)) == spared && self.answered_by(peer).is_some();
             return spared.filter(|_| leaves || !self.peers.values().any(heard_us));
         }
-        let alone = leaves && self.is_one_of_three() && self.peers.values().any(Peer::is_gone);
+        let alone = leaves && self.knows_promises() && self.leaves_one_node();
         let last = self.peers.values().find(|peer| alone && stays(peer)).map(|peer| self.seat(&peer.name));
         last.filter(|last| self.voices.ballot.out != Some(*last))
     }
 
     /// The goodbye waits, so that the last node hears the promise.
     pub(crate) fn is_promising(&self) -> bool {
-        self.is_one_of_three()
+        self.knows_promises()
             && matches!(self.voices.disk, Disk::Writing(since) if !self.clock.due(since + WRITTEN_WITHIN))
     }
 
@@ -46,9 +58,10 @@ impl Cluster {
             fresh && self.word_of(peer).is_some_and(|word| word.spares == me)
         };
         let promised =
-            self.is_one_of_three() && self.voices.agreed.spares.is_none() && self.peers.values().any(promises);
+            self.knows_promises() && self.voices.agreed.spares.is_none() && self.peers.values().any(promises);
         let (before, company) = (self.voices.vouched, self.peers.values().any(stays));
         self.voices.vouched = (before || promised) && !company;
+        self.voices.spared = (self.voices.spared || promised) && !company && self.is_extended();
         if before && company {
             // Its first answer is still to come, and it counts no silence from before this moment.
             self.voices.by_node = now;

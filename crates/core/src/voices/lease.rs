@@ -38,7 +38,7 @@ impl Cluster {
 
     /// Has it been due for renewal for that long?
     pub(super) fn is_lease_old(&self, by: Duration) -> bool {
-        let from = self.rule().lease_from(self.voices.by_node, self.voices.by_witness);
+        let from = self.rule().lease_from(self.voices.by_node, self.voices.by_witness).filter(|_| !self.voices.spared);
         from.is_some_and(|from| from.is_none_or(|from| self.clock.due(from + self.settings.timing.renewal() + by)))
     }
 
@@ -95,6 +95,13 @@ impl Cluster {
         answered || refused && !self.is_witness_lost()
     }
 
+    /// Was the number that bars this node in the store already when the store came back? It may be from a failover long ago.
+    /// A peer that is alive would go on creating numbers.
+    pub(super) fn is_barred_by_old_number(&self) -> bool {
+        let (row, contact) = (&self.voices.row, &self.voices.contact);
+        self.is_extended() && row.barred && contact.steady_since.is_none_or(|since| row.moved <= since)
+    }
+
     fn settle_vouching(&mut self) {
         let Some(said) = self.voices.vouching else { return };
         let mut heard = self.peers.values().map(|peer| peer.heard.last).chain([self.voices.contact.answered]);
@@ -110,7 +117,7 @@ impl Cluster {
 
     pub(super) fn settle_lease(&mut self) {
         self.settle_vouching();
-        if self.witness_speaks() {
+        if self.witness_speaks() && !self.voices.spared && !self.is_barred_by_old_number() {
             self.voices.vouched = false;
         }
         // What waited during a stall may hold the answer.

@@ -21,7 +21,8 @@ impl Cluster {
         match peer.presence {
             Presence::Dead(Silent { verdict, .. }) => Some(verdict),
             Presence::Left if !self.counts_alone(peer) => peer.heard.last,
-            Presence::Left | Presence::NeverHeard | Presence::Alive { .. } => None,
+            Presence::Alive { .. } => self.isolated_since(peer),
+            Presence::Left | Presence::NeverHeard => None,
         }
     }
 
@@ -39,7 +40,7 @@ impl Cluster {
     }
 
     fn cause(&self, peer: &Peer) -> Option<Cause> {
-        if self.clock.due(peer.heard.silence.reaches(self.deadtime())) {
+        if self.isolated_since(peer).is_some() || self.clock.due(peer.heard.silence.reaches(self.deadtime())) {
             return Some(Cause::Silence);
         }
         // One that missed this node when it was heard last may have a lease from the third voice since.
@@ -82,6 +83,7 @@ impl Cluster {
         let unreached = self.is_witness_lost() || *third == ThirdVoice::Node && node.is_none();
         // A voice may have heard it a little later than this node did, and then waits as much longer.
         let asked = peer.heard.silence.reaches(self.deadtime()).max(self.gone_since(peer).unwrap_or_default());
+        let asked = self.isolated_since(peer).unwrap_or(asked);
         // A witness that was reached late has to be watched for a deadtime, and its refusal shows nothing before that.
         let watched = match third {
             ThirdVoice::Node => Some(asked),
@@ -89,12 +91,18 @@ impl Cluster {
         };
         let over = |watched: Moment| self.clock.due(watched + self.patience() + self.settings.timing.witness_within());
         Err(match rule {
+            _ if peer.is_alive() && (unreached || watched.is_some_and(over)) => Doubt::Deaf { node: silent },
             Rule::Majority if unreached || !self.is_agreed_folder() => Doubt::NoVoice { silent, voice },
             Rule::Majority if node.is_some_and(|third| self.misses_too(third, peer)) => Doubt::AsksVoice,
             Rule::Majority if watched.is_some_and(over) => Doubt::HeardBy { silent, voice },
             Rule::Majority => Doubt::AsksVoice,
             _ => Doubt::BetweenRules { silent },
         })
+    }
+
+    /// Is a vote against that silent peer needed, and out of reach until a node or the witness returns, or a person decides?
+    pub(crate) fn lacks_vote_against(&self, peer: &Peer) -> bool {
+        matches!(self.vote_on(peer), Err(Doubt::NoVoice { .. } | Doubt::LeftAlone { .. } | Doubt::BetweenRules { .. }))
     }
 
     /// Why no vote is to be had, if waiting a moment does not end that.

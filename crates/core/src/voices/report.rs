@@ -1,11 +1,13 @@
-//! The voices for `systole status`.
+//! The quorum for `systole status`: its voters, and the evidence that it works.
 //! Not here: its printing.
 
 use crate::cluster::Cluster;
-use crate::peer::Peer;
+use crate::group::safety::Doubt;
+use crate::peer::{Peer, Presence};
+use crate::readiness::{Check, Health, Safeguard};
 use crate::status::{VoiceStatus, VoicesStatus};
 use crate::time::{Moment, ms};
-use crate::vote::{Seat, ThirdVoice};
+use crate::vote::{Rule, Seat, ThirdVoice};
 
 impl Cluster {
     pub(crate) fn voices_status(&self) -> Option<VoicesStatus> {
@@ -46,9 +48,102 @@ impl Cluster {
         })
     }
 
+    /// The evidence that the quorum would decide the next failover. `None` for a cluster without one.
+    pub(crate) fn quorum_check(&self) -> Option<Check> {
+        let third = self.third_voice()?;
+        let (result, reason) = match (self.quorum_failure(third), self.quorum_doubt()) {
+            (Some(why), _) => (Health::Failed, Some(why)),
+            (None, Some(why)) => (Health::Unknown, Some(why)),
+            (None, None) => (Health::Healthy, self.quorum_caveat()),
+        };
+        let (subject, evidence) = match third {
+            ThirdVoice::Node => ("the quorum of three nodes".to_owned(), self.voices.by_node),
+            witness => (witness.to_string(), self.voices.contact.answered),
+        };
+        let age_ms = evidence.map(|at| ms(self.clock.now.since(at)));
+        Some(Check { safeguard: Safeguard::Quorum, subject, result, reason, age_ms })
+    }
+
+    fn quorum_failure(&self, third: &ThirdVoice) -> Option<String> {
+        let of_peer = |peer: &Peer| Some(format!("on node {}, {}", peer.name, self.trouble_of(peer, third)?));
+        let no_grant =
+            self.voices.contact.extended.is_some_and(|answer| answer.disk_failed) && self.replicas().next().is_some();
+        let no_grant =
+            || no_grant.then(|| "its state directory is full or read-only, so it gives no write grant".to_owned());
+        self.witness_trouble().or_else(|| self.peers.values().find_map(of_peer)).or_else(no_grant)
+    }
+
+    fn quorum_doubt(&self) -> Option<String> {
+        let of_nodes = self.third_voice() == Some(&ThirdVoice::Node);
+        let newcomer = self.peers.values().find(|peer| self.is_newcomer(peer));
+        let can_challenge = self.partner().is_some_and(Peer::is_alive);
+        Some(match self.rule() {
+            _ if self.voices.vouched && !self.voices.spared => "`takeover --now` has overridden it".to_owned(),
+            _ if !of_nodes && self.voices.contact.answered.is_none() => "it has not answered yet".to_owned(),
+            _ if let Some(newcomer) = newcomer => {
+                format!("{} has never been heard, so the two other nodes act as a pair", newcomer.name)
+            }
+            Rule::Pair if of_nodes => {
+                "all three nodes must hear each other once; until then no failover is possible".to_owned()
+            }
+            Rule::Pair => "it must work for both nodes for one deadtime first".to_owned(),
+            Rule::Rising | Rule::Falling => {
+                "the nodes are changing the quorum rule, and no failover is possible until they are done".to_owned()
+            }
+            Rule::Majority if self.voices.row.rolled_back.is_some() => {
+                "it has lost writes, and is being repaired".to_owned()
+            }
+            Rule::Majority if can_challenge && !self.is_store_verified() => {
+                "the nodes have not yet verified that they use the same store".to_owned()
+            }
+            Rule::Majority => return None,
+        })
+    }
+
+    /// What a quorum that works leaves unverified or unfinished.
+    fn quorum_caveat(&self) -> Option<String> {
+        let peer = self.partner().filter(|peer| peer.is_alive())?;
+        let (number, name) = (self.voices.agreed.number, &peer.name);
+        if self.has_folder() && !self.is_extended_peer(peer) {
+            Some(format!(
+                "it is not verified that both nodes use the same store, because {name} runs an earlier version"
+            ))
+        } else if Rule::of(number).is_middle() {
+            let stuck = if self.voices.peer_number < Some(number) { name } else { &self.settings.me };
+            Some(format!("{stuck} has not persisted a change of the quorum rule: check its state directory"))
+        } else {
+            None
+        }
+    }
+
+    /// The witness or node that hears that peer, while this node does not.
+    pub(crate) fn who_still_hears(&self, peer: &Peer) -> Option<String> {
+        let third = self.third_voice().filter(|_| matches!(peer.presence, Presence::Dead(_)))?;
+        let (contact, moved) = (&self.voices.contact, self.voices.row.moved);
+        let is_seen = match third {
+            ThirdVoice::Node => {
+                let hears =
+                    |other: &&Peer| other.is_alive() && self.word_of(other).is_some() && !self.misses_too(other, peer);
+                return self.peers.values().find(hears).map(|other| other.name.to_string());
+            }
+            _ if self.is_witness_lost() || self.is_seconded(peer) => false,
+            ThirdVoice::Machine(_) => contact.extended.is_some_and(|answer| answer.missed),
+            // Only the peer creates the numbers that this node finds.
+            ThirdVoice::Folder { .. } => {
+                let since_partition =
+                    Some(moved) > peer.heard.last.max(contact.steady_since) && peer.heard.last.is_some();
+                since_partition && self.clock.now.since(moved) < self.deadtime()
+            }
+        };
+        (is_seen || matches!(self.vote_on(peer), Err(Doubt::HeardBy { .. }))).then(|| third.to_string())
+    }
+
     fn witness_trouble(&self) -> Option<String> {
         let other = || "it is not the folder that both nodes saw: it was emptied, or is not mounted".to_owned();
+        let unheard = |peer: &Peer| format!("it does not hear {}: do both nodes reach the same machine?", peer.name);
         let trouble = self.voices.contact.trouble.clone().or_else(|| (!self.is_agreed_folder()).then(other));
+        let trouble =
+            trouble.or_else(|| self.voices.challenges.failure()).or_else(|| self.unheard_by_witness().map(unheard));
         trouble.or_else(|| self.is_witness_lost().then(|| "it does not answer".to_owned()))
     }
 

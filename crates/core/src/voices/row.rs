@@ -19,6 +19,12 @@ pub(super) struct Row {
     /// The question under way, and when the last one was put.
     pub(super) asked: Option<Purpose>,
     pub(super) asked_at: Option<Moment>,
+    /// The newest number that was known when that question was put. The answer cannot be lower, unless the store has lost writes.
+    #[serde(default)]
+    pub(super) floor: u64,
+    /// The lower number that the store has shown instead. `newest` stays, so that both nodes go on competing for the same name.
+    #[serde(default)]
+    pub(super) rolled_back: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +34,8 @@ pub(super) enum Purpose {
     Renew,
     /// A taker counts the other node out.
     Win,
+    /// A node closes the gap in a store that was rolled back. That gives it no lease.
+    Repair,
 }
 
 impl Row {
@@ -41,6 +49,7 @@ impl Row {
         let number = self.newest?.number.checked_add(1)?;
         match purpose {
             Purpose::Win => Some(Creation { number, out: true }),
+            Purpose::Repair => Some(Creation { number, out: false }),
             Purpose::Renew if !self.barred => Some(Creation { number, out: self.won || taken }),
             Purpose::Renew | Purpose::Look => None,
         }
@@ -48,8 +57,18 @@ impl Row {
 
     /// The folder has answered. True if this node has created the number that it asked for.
     pub(super) fn answered(&mut self, purpose: Purpose, newest: Newest, made: Made, now: Moment) -> bool {
+        if self.newest.is_some_and(|known| known.mark == newest.mark) && newest.number < self.floor {
+            if self.rolled_back.replace(newest.number) != Some(newest.number) {
+                (self.moved, self.won) = (now, false);
+            }
+            return false;
+        }
         let before = self.newest.replace(newest);
-        if made == Made::AsAsked && before.is_some_and(|before| before.mark == newest.mark) {
+        self.rolled_back = None;
+        if made == Made::AsAsked
+            && purpose != Purpose::Repair
+            && before.is_some_and(|before| before.mark == newest.mark)
+        {
             (self.barred, self.won) = (false, self.won || purpose == Purpose::Win);
             return true;
         }

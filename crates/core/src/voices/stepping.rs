@@ -24,7 +24,38 @@ impl Cluster {
 
     /// The rule that this node follows.
     pub fn rule(&self) -> Rule {
-        if self.settings.third.is_some() { Rule::of(self.voices.agreed.number) } else { Rule::Pair }
+        match self.settings.third {
+            Some(_) => Rule::in_force(self.voices.agreed.number, self.voices.peer_number),
+            None => Rule::Pair,
+        }
+    }
+
+    pub(super) fn is_extended(&self) -> bool {
+        self.settings.third.as_ref().is_some_and(|third| third.extended)
+    }
+
+    /// Do this node and that peer both speak the extensions of [`Vote::extended`]?
+    pub(super) fn is_extended_peer(&self, peer: &Peer) -> bool {
+        self.is_extended() && self.word_of(peer).is_some_and(|word| word.extended)
+    }
+
+    /// A new number counts only from a heartbeat that is proven to be fresh. It stays valid while the peer is silent.
+    pub(super) fn read_peer_number(&mut self) {
+        let Some(peer) = self.partner().filter(|peer| peer.life.beat.is_some()) else { return };
+        let is_known = |number: &u64| peer.life.proof.given || self.voices.peer_number == Some(*number);
+        let number = self.word_of(peer).filter(|_| self.is_extended_peer(peer)).map(|word| word.number);
+        let (number, before) = (number.filter(is_known), self.rule());
+        self.voices.peer_number = number;
+        self.tell_rule(before);
+    }
+
+    /// Are both nodes on a middle step, and the peer has not confirmed that it knows?
+    pub(super) fn is_step_unconfirmed(&self) -> bool {
+        let (number, announced) = (self.voices.agreed.number, self.voices.announced);
+        let confirmed = |peer: &Peer| announced.is_some_and(|sequence| self.has_reached(peer, sequence));
+        let awaits =
+            |peer: &Peer| self.word_of(peer).is_some_and(|word| Rule::awaits_confirmation(number, word.number));
+        self.partner().is_some_and(|peer| self.is_extended_peer(peer) && awaits(peer) && !confirmed(peer))
     }
 
     /// The mark of the witness, while it counts and keeps lines.
@@ -62,7 +93,16 @@ impl Cluster {
 
     pub(super) fn is_witness_lost(&self) -> bool {
         let overdue = self.witness_late_at().map(|at| at + LOST_AFTER).or_else(|| self.folder_overdue_at());
-        self.voices.contact.trouble.is_some() || overdue.is_some_and(|at| self.clock.due(at))
+        let failed = self.voices.contact.trouble.is_some() || self.voices.challenges.has_failed();
+        failed || self.unheard_by_witness().is_some() || overdue.is_some_and(|at| self.clock.due(at))
+    }
+
+    /// The peer, if it has been heard here for a deadtime and the witness machine says that it does not hear it.
+    pub(super) fn unheard_by_witness(&self) -> Option<&Peer> {
+        let (answer, peer, now) = (self.voices.contact.extended?, self.partner()?, self.clock.now);
+        let is_steady = now.since(peer.alive_since()?) > self.deadtime() + self.patience()
+            && peer.heard.silence.lasting(now) < self.patience();
+        Some(peer).filter(|_| is_steady && answer.misses(self.seat(&peer.name)))
     }
 
     /// To rise, the witness must have answered for a deadtime: one that comes and goes would otherwise wear the disk. The disk
@@ -72,7 +112,8 @@ impl Cluster {
         let node = self.third_voice() == Some(&ThirdVoice::Node);
         match self.rule() {
             Rule::Pair => {
-                self.voices.disk == Disk::Written && (node || self.voices.contact.steady_since.is_some_and(steady))
+                let works = || self.voices.contact.steady_since.is_some_and(steady) && self.is_store_verified();
+                self.voices.disk == Disk::Written && (node || works())
             }
             _ => {
                 !self.is_witness_lost()
@@ -94,7 +135,7 @@ impl Cluster {
         if let Some(node) = stranger.filter(|_| self.rule() != Rule::Pair).map(|peer| peer.name.clone()) {
             // That node takes as it always did, so there is nothing to wait for.
             self.voices.agreed.number = self.voices.agreed.number.next_multiple_of(4);
-            self.voices.disk = Disk::Unknown;
+            (self.voices.disk, self.voices.announced) = (Disk::Unknown, None);
             let why = format!("{node} does not name the same third voice, or runs an earlier version");
             self.tell(Event::Rule { rule: Rule::Pair, why });
         }
@@ -129,7 +170,8 @@ impl Cluster {
         // A node that misses the witness may be cut off from the other node too, and would stay on a middle step alone.
         let heard =
             self.rule() != Rule::Majority || self.partner().is_none_or(|peer| peer.heard.last == Some(self.clock.now));
-        let next = Rule::step(number, numbers, works).filter(|_| leased && heard && !self.life.is_leaving());
+        let may_step = leased && heard && !self.life.is_leaving() && !self.is_step_unconfirmed();
+        let next = Rule::step(number, numbers, works).filter(|_| may_step);
         Some(Agreed { number: next.unwrap_or(number), folder, ..self.voices.agreed })
     }
 
@@ -139,7 +181,12 @@ impl Cluster {
             return;
         }
         let before = self.rule();
+        self.voices.announced.take_if(|_| agreed.number != self.voices.agreed.number);
         (self.voices.disk, self.voices.agreed) = (Disk::Written, agreed);
+        self.tell_rule(before);
+    }
+
+    fn tell_rule(&mut self, before: Rule) {
         let (rule, Some(voice)) = (self.rule(), self.third_voice()) else { return };
         let why = match rule {
             Rule::Majority if rule != before => format!("{voice} counts"),

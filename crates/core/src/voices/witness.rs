@@ -25,6 +25,8 @@ pub struct Witness {
     ballot: Ballot,
     /// As it lies on disk; nothing until a node speaks of a copy.
     pub book: Option<Book>,
+    /// The disk would not take a new book.
+    pub disk_failed: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -40,7 +42,8 @@ impl Witness {
     pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> Witness {
         nodes.sort();
         let nodes = nodes.map(|name| Watched { name, newest: None, restarts: Duration::ZERO });
-        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot: Ballot::default(), book: None }
+        let ballot = Ballot::default();
+        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot, book: None, disk_failed: false }
     }
 
     /// The book that this message asks for. Once it is on disk it becomes [`Witness::book`], and only then do answers tell of it.
@@ -67,10 +70,10 @@ impl Witness {
         let Body::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else { return None };
         let (number, word) = (message.generation.zip(message.sequence)?, beat.vote?);
         let place = self.nodes.iter().position(|node| node.name == message.from)?;
+        let deadtime = Duration::from_millis(*deadtime_ms);
         if self.nodes[place].newest.is_none_or(|(newest, ..)| newest < number) {
             self.nodes[place].newest = Some((number, now, word));
             self.nodes[place].restarts = Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
-            let deadtime = Duration::from_millis(*deadtime_ms);
             self.ballot.weigh(self.voter(place, deadtime, now), self.voter(1 - place, deadtime, now));
         }
         let ((generation, sequence), ..) = self.nodes[place].newest?;
@@ -81,9 +84,22 @@ impl Witness {
             let line = *self.book.as_ref()?.lines.get(&word.copy).filter(|_| word.asks == Asking::Arbiter)?;
             Some(CopyWord { copy: word.copy, line, asks: Asking::Nobody, complete: false })
         };
-        let vote = Some(Vote { out: self.ballot.out, folder, ..Vote::default() });
+        let vote = Some(Vote { out: self.ballot.out, folder, ..self.view_of_peer(place, deadtime, now) });
         let answer = Beat { hears, vote, copies: beat.copies.iter().filter_map(told).collect(), ..Beat::default() };
         Some(say(&self.me, (self.generation, self.said), None, answer))
+    }
+
+    /// Tells a node whether its peer is heard here, and whether that peer has lost contact with it.
+    fn view_of_peer(&self, place: usize, deadtime: Duration, now: Moment) -> Vote {
+        let peer = self.voter(1 - place, deadtime, now);
+        let is_heard = peer.silence < peer.patience;
+        Vote {
+            extended: true,
+            disk_failed: self.disk_failed,
+            misses: if is_heard { 0 } else { peer.seat.bit() },
+            missed: is_heard && peer.word.is_some_and(|word| word.misses(Seat(place as u8))),
+            ..Vote::default()
+        }
     }
 
     fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> Voter {

@@ -23,10 +23,13 @@ pub(crate) struct Witnessing {
     /// Idle time that was skipped. The clock of the witness machine does not count it.
     pub(crate) skipped: u64,
     folder: Folder,
+    /// What the second node sees in its place, and what will be restored.
+    cache: Option<Folder>,
+    backup: Option<Folder>,
     ailments: Ailments,
     /// When anything of it was last broken or mended.
     pub(crate) troubled_at: Option<u64>,
-    /// A node has lost what it had agreed to, or a folder has said yes twice: no rule can keep its promise then.
+    /// A node has lost what it had agreed to, or a folder has said yes twice or lost a write: no rule can keep its promise then.
     pub(crate) misled: bool,
 }
 
@@ -61,6 +64,8 @@ impl Witnessing {
             lives: 1,
             skipped: 0,
             folder,
+            cache: None,
+            backup: None,
             ailments,
             troubled_at: None,
             misled: false,
@@ -69,11 +74,12 @@ impl Witnessing {
 
     pub(crate) fn mend(&mut self, now: u64) {
         (self.ailments, self.troubled_at) = (Ailments::default(), Some(now));
+        (self.cache, self.backup) = (None, None);
     }
 
     /// Has nothing been wrong with it since then?
     pub(crate) fn is_well_since(&self, since: u64) -> bool {
-        self.ailments == Ailments::default() && self.troubled_at.is_none_or(|at| at < since)
+        self.ailments == Ailments::default() && self.cache.is_none() && self.troubled_at.is_none_or(|at| at < since)
     }
 }
 
@@ -99,6 +105,17 @@ impl World {
             Trouble::Filtered { node } => ailments.filtered.get_mut(node),
             Trouble::Witness(Ailment::Slow { ms }) => {
                 ailments.slow_ms = if on { ms } else { 0 };
+                None
+            }
+            Trouble::Witness(Ailment::Cached) => {
+                (self.witness.cache, self.witness.misled) = (on.then(|| self.witness.folder.clone()), true);
+                None
+            }
+            Trouble::Witness(Ailment::Restored) => {
+                let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.folder.clone()));
+                if let Some(backup) = backup.filter(|_| !on) {
+                    (self.witness.folder, self.witness.misled) = (backup, true);
+                }
                 None
             }
             _ => return,

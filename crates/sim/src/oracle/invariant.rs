@@ -66,6 +66,8 @@ pub enum Invariant {
     V2,
     /// A holder that another voice can answer keeps its lease.
     V3,
+    /// A pair whose nodes have reported a healthy quorum for the lifetime of its evidence survives the loss of either node.
+    V4,
     /// Nobody takes what its own warm service could not serve, nor leaves that behind.
     W1,
     /// A group moves for ping nodes only where its holder really lacks one that the other node has.

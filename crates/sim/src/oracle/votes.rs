@@ -133,11 +133,12 @@ impl World {
                 let witness = self.witness.troubled_at.is_none() && self.has_witness_since(index, since);
                 // A node that has just been started waits for all others, and one that has left another alone spares it.
                 let initdead = nanos(self.plan.timing().initdead());
+                let free = |node: usize| self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
                 let votes = |node: usize| {
-                    let free = self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
-                    free && self.nodes[node].booted_at + initdead < since && self.rule_of(node) == Rule::Majority
+                    free(node) && self.nodes[node].booted_at + initdead < since && self.rule_of(node) == Rule::Majority
                 };
-                witness || votes(index) && third.any(|third| self.is_undisturbed(third, since) && votes(third))
+                witness && free(index)
+                    || votes(index) && third.any(|third| self.is_undisturbed(third, since) && votes(third))
             }
             _ => false,
         }

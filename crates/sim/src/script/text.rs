@@ -20,11 +20,13 @@ const MISDEEDS: [(Misdeed, &str); 9] = [
     (Misdeed::ServiceHangs, "service-hangs"),
 ];
 
-const AILMENTS: [(Ailment, &str); 4] = [
+const AILMENTS: [(Ailment, &str); 6] = [
     (Ailment::Down, "witness-down"),
     (Ailment::Mute, "witness-loses-answers"),
     (Ailment::Full, "witness-full"),
     (Ailment::Agreeable, "witness-agrees-twice"),
+    (Ailment::Cached, "witness-cached"),
+    (Ailment::Restored, "witness-restored"),
 ];
 
 /// A line that is no act.

@@ -161,6 +161,10 @@ pub enum Ailment {
     Full,
     /// A folder says yes to both.
     Agreeable,
+    /// The second node works on a copy of the folder, as behind a mount with a cache.
+    Cached,
+    /// A backup of the folder is made at the start, and restored at the end.
+    Restored,
 }
 
 /// How an agent misbehaves.

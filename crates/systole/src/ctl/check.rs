@@ -132,7 +132,7 @@ impl Outcome {
             "fixed": done,
             "assumed": assumptions,
             "fix_failed": self.failed,
-            "configuration": self.reading.configuration,
+            "configuration": self.reading.configuration.as_ref().map(systole_config::Configuration::without_secrets),
             "level": level,
             "cables": self.reading.configuration.as_ref().map(cables::look),
             "wake_on_lan": self.reading.configuration.as_ref().map(|c| cables::lit(c, &around.interfaces)),

@@ -7,6 +7,7 @@ use crate::exit;
 use crate::files::{self, Looked};
 use crate::hands::fence::switch::{FOREIGN, Power, REST, Switch};
 use crate::paths::Paths;
+use crate::state::fences;
 use crate::time::{ms, span};
 use clap::{Args, Subcommand};
 use std::io::IsTerminal;
@@ -14,6 +15,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_config::{Configuration, Severity, find_node};
 use systole_core::NodeName;
+use systole_core::readiness::SwitchTest;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -160,20 +162,40 @@ impl Trial<'_> {
         let begun = Instant::now();
         let off = self.runtime.block_on(switch.off());
         let (took, rest) = (span(ms(begun.elapsed())), Instant::now() + REST);
-        let off = off.and_then(|()| match heard.then(|| self.still_beats()).flatten() {
-            Some(true) => {
-                Err(format!("it says that {node} is off, and its beats still arrive. Was it another machine?"))
-            }
-            Some(false) => Ok(format!("{node} is off after {took}, and has fallen silent")),
-            None => Ok(format!(
-                "{node} is off after {took}; no daemon heard it before, so look whether it was that machine"
+        let result = match off.map(|()| heard.then(|| self.still_beats()).flatten()) {
+            Err(why) => SwitchTest::Failed(why),
+            Ok(Some(true)) => SwitchTest::Failed(format!(
+                "it says that {node} is off, and its beats still arrive. Was it another machine?"
             )),
-        });
-        let off = tell(switch, off);
+            Ok(Some(false)) => SwitchTest::Passed,
+            Ok(None) => SwitchTest::Never,
+        };
+        let said = match &result {
+            SwitchTest::Failed(why) => Err(why.clone()),
+            SwitchTest::Passed => Ok(format!("{node} is off after {took}, and has fallen silent")),
+            SwitchTest::Never => Ok(format!(
+                "{node} is off after {took}; no daemon heard it before, so look whether it was that machine. The test counts \
+                 only while systoled runs on both nodes"
+            )),
+        };
+        let off = tell(switch, said) & self.record(switch, result);
         std::thread::sleep(rest.saturating_duration_since(Instant::now()));
         // Also after a failure: something may be off.
         let on = self.runtime.block_on(switch.on()).map_err(|why| format!("{node} may still be off: {why}"));
         tell(switch, on.map(|said| format!("{node} {said}"))) && off
+    }
+
+    /// Persists the result for the daemon. A test that has verified nothing leaves the previous result.
+    fn record(&self, switch: &Switch, result: SwitchTest) -> bool {
+        let state_dir = &self.paths.state_dir;
+        if result != SwitchTest::Never
+            && let Err(error) = fences::record(state_dir, switch.fingerprint(), result)
+        {
+            let why =
+                format!("the daemon will not know this result, as {} cannot be written: {error}", state_dir.display());
+            return tell(switch, Err(why));
+        }
+        true
     }
 
     /// Does a beat come that was sent from now on? Nothing without a daemon.

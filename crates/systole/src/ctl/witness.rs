@@ -7,7 +7,7 @@ mod setup;
 use super::{check, output};
 use crate::exit;
 use crate::files::{self, Files, Looked};
-use crate::hands::folder::Folder;
+use crate::hands::folder::{Folder, StoreError};
 use crate::machine::draw_life;
 use crate::media::witness::Place;
 use crate::paths::Paths;
@@ -33,9 +33,9 @@ pub struct WitnessArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Ask the witness of ha.cf as the daemon would: does it answer in time, and does a folder give a name away only once?
+    /// Test the witness of ha.cf: does it answer in time, and does only one of two writers get a name in a store?
     Test,
-    /// Make what this node needs to reach it: the folder, a key for SSH that can do nothing else, the keys of an object store
+    /// Make what this node needs to reach it: the folder, a key for SSH that can do nothing else, the credentials of a store
     Setup,
     /// Be the witness of the pair of these files, and of those in witness.d, whatever this machine is called
     Serve,
@@ -91,7 +91,9 @@ fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {
 
 fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String, String> {
     let (name, took) = match (witness, Place::of(configuration)) {
-        (Witness::Folder(folder), _) => (folder.to_string(), look_at(folder, configuration)),
+        (Witness::Folder(folder), _) => {
+            (folder.to_string(), race_in(folder, configuration).map_err(|why| why.to_string()))
+        }
         (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys)),
         (Witness::Machine { name, .. }, None) => return Err(format!("{name} has no port")),
     };
@@ -113,27 +115,34 @@ fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<
 fn of_folder(folder: &systole_config::Folder) -> &'static str {
     // Of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlays.
     const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
-    match folder {
-        systole_config::Folder::Dir { path }
-            if rustix::fs::statfs(path).is_ok_and(|fs| LOCAL.contains(&(fs.f_type as u32))) =>
-        {
+    const FUSE: u32 = 0x6573_5546;
+    let systole_config::Folder::Dir { path } = folder else { return ", and gives a name away once" };
+    match rustix::fs::statfs(path).map(|fs| fs.f_type as u32) {
+        Ok(kind) if LOCAL.contains(&kind) => {
             ", but lies on a disk of this machine. It counts only if the other node finds the same folder: is it mounted?\nIt \
              gives a name away once"
+        }
+        Ok(FUSE) => {
+            ", and gives a name away once on this node.\nIt is a FUSE mount. sshfs works; one that answers from a cache, such as \
+             rclone, fails the test between the daemons, which `systole status` shows"
         }
         _ => ", and gives a name away once",
     }
 }
 
-/// The time of a second look: the daemon keeps its connection, too.
-fn look_at(folder: &systole_config::Folder, configuration: &Configuration) -> Result<Duration, String> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    runtime.block_on(async {
-        let mut folder = Folder::new(folder, &configuration.directory, &configuration.core.me, "test");
-        folder.ask(None).await?;
-        let begun = Instant::now();
-        folder.ask(None).await.map(|_| begun.elapsed())
-    })
+/// A client of the store. `asker` keeps the trial names of several clients apart.
+fn client(folder: &systole_config::Folder, configuration: &Configuration, asker: &str) -> Folder {
+    Folder::new(folder, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| error.to_string())?.block_on(work)
+}
+
+/// Lets two writers race, and gives the time of one write.
+fn race_in(folder: &systole_config::Folder, configuration: &Configuration) -> Result<Duration, StoreError> {
+    block_on(async { client(folder, configuration, "test").race(&mut client(folder, configuration, "rival")).await })
 }
 
 fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Duration, String> {
@@ -151,8 +160,8 @@ fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Dura
         }
     }
     Err(format!(
-        "nothing answers at {}. There: install the package, copy ha.cf and authkeys of this node, open that UDP port, then: \
-         systemctl enable --now systoled",
+        "nothing answers at {}. A witness ignores a wrong key, so after `systole keys rotate` copy authkeys to it. A new one needs \
+         the package, ha.cf and authkeys of this node, that UDP port open, and: systemctl enable --now systoled",
         caller.peer()
     ))
 }

@@ -14,11 +14,13 @@ mod tests;
 use super::asks::Request;
 use super::task::{Locked, Task};
 use super::work::Report;
-use crate::protocol::Fencing;
+use crate::protocol::{Fencing, Finding};
 use keeper::{Book, Keeper, Pace};
 use std::collections::BTreeMap;
+use std::path::Path;
 use switch::Switch;
 use systole_config::Configuration;
+use systole_core::readiness::Check;
 use systole_core::{Input, NodeName, Reply};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
@@ -40,16 +42,32 @@ impl Tested {
     pub fn told(&self) -> Vec<Fencing> {
         self.0.iter().filter_map(|book| book.lock().told()).collect()
     }
+
+    pub fn checks(&self) -> Vec<Check> {
+        self.0.iter().filter_map(|book| book.lock().check()).collect()
+    }
 }
 
 impl Fences {
     /// The first tests begin at once. `asker` leads to heart's status.
-    pub fn start(configuration: &Configuration, asker: &Sender<Request>, reports: &UnboundedSender<Report>) -> Fences {
-        Fences::paced(configuration, asker, reports, Pace::of(configuration.core.timing.keepalive()))
+    pub fn start(
+        configuration: &Configuration,
+        state_dir: &Path,
+        asker: &Sender<Request>,
+        reports: &UnboundedSender<Report>,
+    ) -> Fences {
+        for line in &configuration.idle_fence_lines {
+            let text = format!(
+                "the fence in line {line} of ha.cf is for no node of this cluster, so it is never used: systole check"
+            );
+            let _ = reports.send(Report::Found(Finding::new(format!("line {line} of ha.cf"), text)));
+        }
+        Fences::paced(configuration, state_dir, asker, reports, Pace::of(&configuration.core.timing))
     }
 
     fn paced(
         configuration: &Configuration,
+        state_dir: &Path,
         asker: &Sender<Request>,
         reports: &UnboundedSender<Report>,
         pace: Pace,
@@ -58,7 +76,7 @@ impl Fences {
         for node in configuration.core.nodes.iter().filter(|node| **node != configuration.core.me) {
             let switches = Switch::all_of(configuration, node);
             if !switches.is_empty() {
-                let keeper = Keeper::new(node, switches, asker.clone(), reports.clone(), pace);
+                let keeper = Keeper::new(node, switches, state_dir, asker.clone(), reports.clone(), pace);
                 fences.tested.0.extend(keeper.books());
                 let (ask, questions) = channel(QUESTIONS);
                 fences.keepers.insert(node.clone(), (ask, Task::spawn(keeper.serve(questions))));

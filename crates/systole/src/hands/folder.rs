@@ -1,28 +1,33 @@
-//! The folder of `#@ witness`: looks at it, or creates a number in it, and says which number is the newest and who made it.
-//! Not here: when it is asked and what follows (core, voices), the ways to it (folder/).
+//! The store of `#@ witness`: looks at it, or creates a number in it, and says which number is the newest and who made it.
+//! Not here: when it is asked and what follows (core, voices), the ways to it and the namespaces in it (folder/).
 
 pub mod bucket;
+mod challenge;
+pub mod etcd;
+mod namespace;
 pub mod shell;
 #[cfg(test)]
 mod tests;
 
-use crate::bridge::ToHeart;
+use super::work::Report;
 use crate::machine::random;
+use crate::protocol::Finding;
 use crate::text::clean;
 use crate::timer::Timer;
 use bucket::Bucket;
+use etcd::Etcd;
+use namespace::{Namespace, Row};
 use shell::Shell;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::{Configuration, Witness};
 use systole_core::right::{Line, Right};
 use systole_core::vote::Seat;
-use systole_core::{Creation, GroupId, Input, Made, Newest, NodeName, Reply};
+use systole_core::{ChallengeStep, Creation, GroupId, Input, Made, Newest, NodeName, Reply, StoreFault};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// After this time a question is given up, and its process is killed.
 const DEADLINE: Timer = Timer::new("witness-store-timeout", Duration::from_secs(10));
-pub const LATE: &str = "it does not answer within";
 /// Numbers that are left when older ones are removed.
 const KEPT: usize = 8;
 /// Names have twelve digits, so that the alphabet sorts them.
@@ -32,30 +37,58 @@ const OUT: &str = "takes";
 const IN: &str = "holds";
 /// The last word of a number in the row of a copy.
 const ALONE: &str = "alone";
-const TWICE: &str = "it gives one name away twice, so it would say yes to both nodes";
+/// The subject of the finding about a forced command of an earlier version.
+const FORCED_COMMAND: &str = "the key for the witness";
+
+/// Why a request to the store has failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    #[error("it does not answer within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("it gives one name away twice, so it would say yes to both nodes")]
+    NotAtomic,
+    #[error("{0}")]
+    Fault(StoreFault),
+    /// The key or password is missing, wrong, or restricted to another directory.
+    #[error("{0}: systole witness setup")]
+    Credentials(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<String> for StoreError {
+    fn from(why: String) -> StoreError {
+        StoreError::Other(clean(&why, 300))
+    }
+}
 
 #[derive(Debug)]
 pub struct Folder {
     way: Way,
     me: NodeName,
+    nodes: Vec<NodeName>,
     /// The name that a look tries twice. It stays the same, so that looks that were killed leave only one behind.
     trial: u64,
+    /// Unknown until the store has answered, and again once it was emptied.
+    namespace: Option<Namespace>,
+    next_challenge: Option<u64>,
 }
 
 #[derive(Debug)]
 enum Way {
     Shell(Box<Shell>),
     Bucket(Bucket),
+    Etcd(Etcd),
 }
 
-/// What is done before the folder is read. Names and words have twelve digits.
+/// What is done before a row of the store is read. Rows, names and words have twelve digits. The names of a row are
+/// `right.ROW.NAME`; without a row they stand by themselves.
 #[derive(Debug, Clone)]
 enum Verb {
-    /// Tries `try.NAME` twice and removes it. A folder without a mark gets `mark.WORD`.
-    Look { name: String, word: String },
-    /// Creates that name unless it exists, with the word and the text inside. A copy has its own row, `right.COPY.NAME`, and the
-    /// listing is of that row.
-    Create { copy: Option<String>, name: String, word: String, text: String },
+    /// Creates nothing in the row. `try.NAME` must be given away only once, and a store without a mark gets `WORD` as its mark.
+    Look { row: Option<String>, name: String, word: String },
+    /// Creates that name unless it exists, with the word and the text inside.
+    Create { row: Option<String>, name: String, word: String, text: String },
 }
 
 /// What heart asks.
@@ -63,85 +96,135 @@ enum Verb {
 pub enum Errand {
     Row(Option<Creation>),
     Right { copy: GroupId, number: u64 },
+    Challenge(ChallengeStep),
 }
 
-/// What stands in the folder. What is missing there is empty here.
+/// What was read from the store. What is missing there is empty here.
 #[derive(Debug, Default)]
 struct Listing {
     mark: String,
+    /// The newest name of the row, and its content.
     newest: String,
     inside: String,
+    /// The store has said that this request created the name.
+    created: bool,
+}
+
+impl Verb {
+    /// The beginning of the names in its row.
+    fn prefix(&self) -> String {
+        let (Verb::Look { row, .. } | Verb::Create { row, .. }) = self;
+        row.as_ref().map(|row| format!("right.{row}.")).unwrap_or_default()
+    }
+}
+
+impl Listing {
+    /// The newest number; 0 while there is none.
+    fn number(&self) -> u64 {
+        self.newest.parse().unwrap_or(0)
+    }
+
+    fn words(&self) -> Vec<&str> {
+        self.inside.split_ascii_whitespace().collect()
+    }
 }
 
 impl Folder {
     /// `directory` holds the keys. `asker` tells the daemon from a command on the same node.
-    pub fn new(folder: &systole_config::Folder, directory: &Path, me: &NodeName, asker: &str) -> Folder {
-        use systole_config::Folder::{Dir, S3, Ssh};
+    pub fn new(
+        folder: &systole_config::Folder,
+        directory: &Path,
+        me: &NodeName,
+        nodes: &[NodeName],
+        asker: &str,
+    ) -> Folder {
+        use systole_config::Folder as Place;
         let way = match folder {
-            Dir { path } => Way::Shell(Shell::here(path).into()),
-            Ssh { login, port, path } => Way::Shell(Shell::over(shell::Ssh::new(login, *port, directory), path).into()),
-            S3 { server, bucket, prefix, region } => {
+            Place::Dir { path } => Way::Shell(Shell::here(path).into()),
+            Place::Ssh { login, port, path } => {
+                Way::Shell(Shell::over(shell::Ssh::new(login, *port, directory), path).into())
+            }
+            Place::S3 { server, bucket, prefix, region } => {
                 Way::Bucket(Bucket::new(server, bucket, prefix, region.as_deref(), directory))
             }
+            Place::Etcd(etcd) => Way::Etcd(Etcd::new(etcd, directory)),
         };
-        Folder { way, me: me.clone(), trial: GroupId::of_key(&format!("{me} {asker}")).0.into() }
+        let trial = GroupId::of_key(&format!("{me} {asker}")).0.into();
+        Folder { way, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
     }
 
+    /// Looks at the row of the lease, or tries to create a number in it.
+    ///
     /// # Errors
-    /// A sentence for people.
-    pub async fn ask(&mut self, create: Option<Creation>) -> Result<(Newest, Made), String> {
-        let drawn = random().map(u64::from_ne_bytes).map_err(|error| format!("no word can be drawn: {error}"))?;
-        let word = digits(drawn % NUMBERS);
-        let verb = match create {
-            None => Verb::Look { name: digits(self.trial), word: word.clone() },
-            Some(Creation { number: NUMBERS.., .. }) => return Err("its numbers are used up: empty it".to_owned()),
+    /// The store does not answer, or refuses.
+    pub async fn ask(&mut self, create: Option<Creation>) -> Result<(Newest, Made), StoreError> {
+        let (namespace, word) = (self.namespace().await?, draw_word()?);
+        let listing = match create {
+            None => self.look(namespace.row(Row::Lease)).await?,
             Some(Creation { number, out }) => {
                 let text = format!("{} {}", self.me, if out { OUT } else { IN });
-                Verb::Create { copy: None, name: digits(number), word: word.clone(), text }
+                self.create(namespace.row(Row::Lease), number, &word, text).await?
             }
         };
-        let listing = self.carry_out(&verb).await?;
-        Ok(self.weigh(&listing, &word))
-    }
-
-    /// Tries to take that number of a copy, and gives the mark of the folder with the newest line. A number whose maker died before
-    /// it wrote its name is nobody's.
-    async fn ask_right(&mut self, copy: GroupId, number: u64, nodes: &[NodeName]) -> Result<(u32, Line), String> {
-        let (copy, text) = (Some(digits(copy.0.into())), format!("{} {ALONE}", self.me));
-        let verb = Verb::Create { copy, name: digits(number), word: digits(0), text };
-        let Listing { mark, newest, inside } = self.carry_out(&verb).await?;
-        let node = match inside.split_ascii_whitespace().collect::<Vec<_>>()[..] {
-            [_, maker, ALONE] => nodes.iter().find(|node| node.as_str() == maker),
-            _ => None,
-        };
-        let line = node
-            .zip(newest.parse().ok())
-            .map(|(node, number)| Line { number, right: Right::Of(Seat::of(node, nodes)) });
-        Ok((GroupId::of_key(&mark).0, line.ok_or("its newest number names no node")?))
-    }
-
-    async fn carry_out(&mut self, verb: &Verb) -> Result<Listing, String> {
-        let asked = async {
-            match &mut self.way {
-                Way::Shell(shell) => shell.ask(verb).await,
-                Way::Bucket(bucket) => bucket.ask(verb).await,
-            }
-        };
-        let late = || format!("{LATE} {} s", DEADLINE.get().as_secs());
-        tokio::time::timeout(DEADLINE.get(), asked).await.map_err(|_| late())?.map_err(|why| clean(&why, 300))
-    }
-
-    /// A creation counts only if its word stands in the newest number: an old number is free again once it was removed.
-    fn weigh(&self, Listing { mark, newest, inside }: &Listing, word: &str) -> (Newest, Made) {
-        let newest = Newest { mark: GroupId::of_key(mark).0, number: newest.parse().unwrap_or(0) };
-        let made = match inside.split_ascii_whitespace().collect::<Vec<_>>()[..] {
+        let newest = Newest { mark: namespace.mark_of(&listing), number: listing.number() };
+        // A creation counts only if its word stands in the newest number: an old number is free again once it was removed.
+        let made = match listing.words()[..] {
             _ if newest.number == 0 => Made::Otherwise,
             [drawn, _, OUT | IN] if drawn == word => Made::AsAsked,
             [_, _, IN] => Made::Otherwise,
             [_, maker, OUT] if maker == self.me.as_str() => Made::Otherwise,
             _ => Made::Against,
         };
-        (newest, made)
+        Ok((newest, made))
+    }
+
+    /// Tries to take that number of a copy, and gives the mark of the folder with the newest line. A number whose maker died before
+    /// it wrote its name is nobody's.
+    async fn ask_right(&mut self, copy: GroupId, number: u64) -> Result<(u32, Line), StoreError> {
+        let (namespace, text) = (self.namespace().await?, format!("{} {ALONE}", self.me));
+        let listing = self.create(namespace.row(Row::Grants(copy)), number, &digits(0), text).await?;
+        let node = match listing.words()[..] {
+            [_, maker, ALONE] => self.nodes.iter().find(|node| node.as_str() == maker),
+            _ => None,
+        };
+        let right = Right::Of(Seat::of(node.ok_or(StoreError::Fault(StoreFault::LostWrite))?, &self.nodes));
+        Ok((namespace.mark_of(&listing), Line { number: listing.number(), right }))
+    }
+
+    /// Is the key restricted to the forced command of an earlier version? That neither tells its directory nor syncs a write grant.
+    pub fn has_old_forced_command(&self) -> bool {
+        matches!(&self.way, Way::Shell(shell) if shell.has_old_script())
+    }
+
+    async fn look(&mut self, row: Option<String>) -> Result<Listing, StoreError> {
+        self.carry_out(&Verb::Look { row, name: digits(self.trial), word: draw_word()? }).await
+    }
+
+    async fn create(
+        &mut self,
+        row: Option<String>,
+        number: u64,
+        word: &str,
+        text: String,
+    ) -> Result<Listing, StoreError> {
+        if number >= NUMBERS {
+            return Err("its numbers are used up: empty it".to_owned().into());
+        }
+        self.carry_out(&Verb::Create { row, name: digits(number), word: word.to_owned(), text }).await
+    }
+
+    async fn carry_out(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+        let asked = async {
+            match &mut self.way {
+                Way::Shell(shell) => shell.ask(verb).await,
+                Way::Bucket(bucket) => bucket.ask(verb).await,
+                Way::Etcd(etcd) => etcd.ask(verb).await,
+            }
+        };
+        let listing =
+            tokio::time::timeout(DEADLINE.get(), asked).await.map_err(|_| StoreError::Timeout(DEADLINE.get()))??;
+        self.namespace.take_if(|namespace| !namespace.is_in(&listing));
+        Ok(listing)
     }
 }
 
@@ -153,23 +236,45 @@ fn is_digits(name: &str) -> bool {
     name.len() == 12 && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
+fn draw() -> Result<u32, StoreError> {
+    Ok(random().map(u32::from_ne_bytes).map_err(|error| format!("no random value can be drawn: {error}"))?)
+}
+
+fn draw_word() -> Result<String, StoreError> {
+    Ok(digits((u64::from(draw()?) << 32 | u64::from(draw()?)) % NUMBERS))
+}
+
 /// Answers the questions of heart, which puts one at a time for each row. Nothing without a folder.
-pub fn serve(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> Option<Sender<Errand>> {
-    let Some(Witness::Folder(folder)) = &configuration.witness else { return None };
-    let mut folder = Folder::new(folder, &configuration.directory, &configuration.core.me, "daemon");
-    let ((asker, mut errands), nodes) = (channel(1 + configuration.groups.len()), configuration.core.nodes.clone());
+pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) -> Option<Sender<Errand>> {
+    let (Some(Witness::Folder(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
+    let mut folder = Folder::new(folder, &configuration.directory, &core.me, &core.nodes, "daemon");
+    let (asker, mut errands) = channel(1 + configuration.groups.len());
+    let (has_replicas, mut unsynced) = (core.groups.iter().any(|group| group.copy.is_some()), false);
     tokio::spawn(async move {
         while let Some(errand) = errands.recv().await {
             let reply = match errand {
-                Errand::Row(create) => Reply::Folder { answer: folder.ask(create).await },
-                // What is wrong with the folder is told by the questions of the other row.
+                Errand::Row(create) => {
+                    Reply::Folder { answer: folder.ask(create).await.map_err(|why| why.to_string()) }
+                }
+                Errand::Challenge(step) => Reply::Challenged { result: folder.challenge(step).await },
+                // What is wrong with the folder is told by the questions of the other rows.
                 Errand::Right { copy, number } => {
-                    Reply::Right { copy, line: folder.ask_right(copy, number, &nodes).await.ok() }
+                    Reply::Right { copy, line: folder.ask_right(copy, number).await.ok() }
                 }
             };
-            // A closed queue means that heart is gone.
-            let _ = to_heart.send(ToHeart::News(Input::Reply(reply)));
+            // A closed queue means that hands ends.
+            let _ = reports.send(Report::News(Input::Reply(reply)));
+            if has_replicas && unsynced != folder.has_old_forced_command() {
+                unsynced = !unsynced;
+                let _ = reports.send(forced_command(unsynced));
+            }
         }
     });
     Some(asker)
+}
+
+fn forced_command(is_old: bool) -> Report {
+    let text = "the witness can forget a write grant at a power cut, because its line in authorized_keys is from an earlier \
+                version: systole witness setup";
+    if is_old { Report::Found(Finding::new(FORCED_COMMAND, text)) } else { Report::Mended(FORCED_COMMAND.to_owned()) }
 }

@@ -182,6 +182,7 @@ impl Inbox {
             }
             ToHands::Pulse { node, links, addresses } => self.neighbours.take_pulse(node, links, addresses),
             ToHands::Folder { create } => self.ask_folder(folder::Errand::Row(create)),
+            ToHands::Challenge { step } => self.ask_folder(folder::Errand::Challenge(step)),
             ToHands::Right { copy, number } => self.ask_folder(folder::Errand::Right { copy, number }),
             ToHands::Fence { node, shoot } => self.fences.ask(node, shoot),
             ToHands::RememberRule(agreed) => self.rule.keep(agreed),

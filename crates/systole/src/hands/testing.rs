@@ -70,6 +70,8 @@ pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: imp
 pub fn ip(words: &str) -> String {
     let out = Command::new("ip").args(words.split_whitespace()).output().expect("this test needs iproute2");
     assert!(out.status.success(), "ip {words}: {}", String::from_utf8_lossy(&out.stderr));
+    // The shared snapshot expires by the real clock, which a test in virtual time outruns.
+    super::network::kernel::changed();
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
@@ -235,6 +237,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         notify: vec![],
         watching: systole_config::Watching::default(),
         witness: None,
+        idle_fence_lines: Vec::new(),
         fences: vec![],
     }
 }

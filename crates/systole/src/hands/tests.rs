@@ -66,6 +66,7 @@ pub fn begin(dir: &Path) -> Begin {
         notify: vec![],
         watching: systole_config::Watching::default(),
         witness: None,
+        idle_fence_lines: Vec::new(),
         fences: vec![],
     };
     let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));

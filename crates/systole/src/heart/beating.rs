@@ -304,6 +304,7 @@ impl Heart {
             self.recorder.end(&mut self.hands, turn);
         }
         self.keep_periods();
+        self.report_quorum();
         if self.farewell_ns.is_some() && !ended_before {
             // Last, behind the turn that brought it.
             self.hands.say(&ToHands::End);
@@ -316,7 +317,7 @@ impl Heart {
             Output::Say(message) => self.say(&message),
             Output::Do(job) => self.give_out(job),
             Output::Question(question) => self.ask_hands(question),
-            Output::Tell(event) => self.hands.say(&ToHands::Tell { at_ms: wait::wall_ms(), event }),
+            Output::Tell(event) => self.report_event(event),
             Output::Answer { id: OWN_ASK, answer: Answer::Refused { why } } => self.hands.log(Level::Warn, why),
             Output::Answer { id: OWN_ASK, .. } => {}
             Output::Answer { id, answer } => self.answer(id, answer),

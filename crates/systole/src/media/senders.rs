@@ -1,10 +1,10 @@
 //! From where the other nodes speak, and whose a refused frame seems to be: by the place it comes from, or by the name that
 //! is written on it. Not here: what that means (the core).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use systole_config::{Configuration, Medium};
-use systole_core::{NodeName, Refusal};
+use systole_core::{Generation, Message, NodeName, Refusal, Sequence};
 use systole_wire::bears_name;
 
 /// The most addresses that are kept for one node.
@@ -17,6 +17,8 @@ struct Sender {
     node: NodeName,
     /// Where frames came from that were believed.
     addresses: BTreeSet<IpAddr>,
+    /// The newest frame on each medium, by its index.
+    newest: BTreeMap<usize, (Option<Generation>, Option<Sequence>)>,
     /// When a refused frame was last passed on, from elsewhere and from there.
     passed_ns: [Option<u64>; 2],
 }
@@ -39,7 +41,12 @@ impl Senders {
     pub fn new(configuration: &Configuration) -> Senders {
         let core = &configuration.core;
         let others = core.nodes.iter().filter(|node| **node != core.me);
-        let sender = |n: &NodeName| Sender { node: n.clone(), addresses: BTreeSet::new(), passed_ns: [None; 2] };
+        let sender = |n: &NodeName| Sender {
+            node: n.clone(),
+            addresses: BTreeSet::new(),
+            newest: BTreeMap::new(),
+            passed_ns: [None; 2],
+        };
         let pause_ns = u64::try_from(core.timing.keepalive().as_nanos()).unwrap_or(u64::MAX).min(PAUSE_NS);
         let mut senders = Senders { others: others.map(sender).collect(), pause_ns };
         if let [only] = senders.others.as_mut_slice() {
@@ -53,8 +60,18 @@ impl Senders {
         senders
     }
 
-    /// A frame of that node was believed.
-    pub fn learn(&mut self, node: &NodeName, from: IpAddr) {
+    /// A frame with a valid signature has arrived on that medium. Anybody can replay an old one, so only a new one shows where its
+    /// node is.
+    pub fn heard(&mut self, medium: usize, message: &Message, from: IpAddr) {
+        let Some(sender) = self.others.iter_mut().find(|sender| sender.node == message.from) else { return };
+        let (number, newest) = ((message.generation, message.sequence), sender.newest.entry(medium).or_default());
+        if number > *newest {
+            *newest = number;
+            self.learn(&message.from, from);
+        }
+    }
+
+    fn learn(&mut self, node: &NodeName, from: IpAddr) {
         let Some(sender) = self.others.iter_mut().find(|sender| sender.node == *node) else { return };
         if sender.addresses.len() < ADDRESSES_MAX {
             sender.addresses.insert(from);

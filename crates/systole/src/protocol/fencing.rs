@@ -22,28 +22,35 @@ pub struct Fencing {
     /// It is made for trials, and switches nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pretends: bool,
+    /// `systole fence test` has seen it switch the right machine off.
+    #[serde(default)]
+    pub switched: bool,
 }
 
 impl Fencing {
-    /// Has each of their nodes a real device that was good within a day? No, where there is none at all.
+    /// Has each of their nodes a real device that has switched it off in a test, and still answers? No, where there is none at all.
     pub fn is_tested(all: &[Fencing]) -> bool {
-        let good = |one: &&Fencing| !one.pretends && one.tested_ms.is_some_and(|age| age < DAY_MS);
+        let good = |one: &&Fencing| {
+            !one.pretends && one.switched && one.fails.is_none() && one.tested_ms.is_some_and(|age| age < DAY_MS)
+        };
         !all.is_empty() && all.iter().all(|one| all.iter().filter(good).any(|good| good.node == one.node))
     }
 }
 
 #[cfg(test)]
 #[test]
-fn each_node_needs_one_real_device_that_was_good_within_a_day() {
+fn each_node_needs_one_real_device_that_has_switched_and_answers() {
     let of = |node: &str, tested_ms, pretends| {
         let node = NodeName::new(node).ok()?;
-        Some(Fencing { node, number: 1, device: String::new(), tested_ms, fails: None, pretends })
+        Some(Fencing { node, number: 1, device: String::new(), tested_ms, fails: None, pretends, switched: true })
     };
     for (all, expected) in [
         (vec![], false),
         (vec![of("a", None, false), of("a", Some(DAY_MS - 1), false)], true),
         (vec![of("a", Some(DAY_MS), false)], false),
         (vec![of("a", Some(0), true)], false),
+        (vec![of("a", Some(0), false).map(|one| Fencing { switched: false, ..one })], false),
+        (vec![of("a", Some(0), false).map(|one| Fencing { fails: Some("401".into()), ..one })], false),
         (vec![of("a", Some(0), false), of("b", None, false)], false),
     ] {
         let all: Vec<Fencing> = all.into_iter().flatten().collect();

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use systole_config::level as text;
 use systole_core::level::{Evidence, Raise, Safeguards, level};
+use systole_core::readiness::{Check, Safeguard};
 use systole_core::status::{LinkStatus, NodeStatus};
 use systole_core::{LinkName, Rule, Status};
 
@@ -55,7 +56,7 @@ pub struct Faults {
     /// The files name a third voice, and it does not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unwitnessed: bool,
-    /// A fence has not passed its test within a day.
+    /// A node has no fence that has passed its test and answers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub fence_untested: bool,
 }
@@ -143,7 +144,9 @@ impl Faults {
             }
         }
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
-        let unwitnessed = status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
+        let is_broken = |check: &Check| check.safeguard == Safeguard::Quorum && !check.is_healthy();
+        let unwitnessed = status.safeguards.iter().any(is_broken)
+            || status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
         let fence_untested = !fences.is_empty() && !Fencing::is_tested(fences);
         Faults { without, fixed, unwitnessed, fence_untested }
     }
@@ -163,7 +166,8 @@ impl Faults {
         let lame = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
         let stays = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
         let mute = self.unwitnessed.then(|| "the third voice does not count".to_owned());
-        let untested = self.fence_untested.then(|| "a fence was not tested within a day".to_owned());
+        let untested =
+            self.fence_untested.then(|| "a fence has not passed `systole fence test`, or does not answer".to_owned());
         lame.into_iter().chain(stays).chain(mute).chain(untested).collect::<Vec<_>>().join(" and ")
     }
 }

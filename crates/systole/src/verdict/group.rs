@@ -1,10 +1,11 @@
 //! What is amiss with groups, since when they stand as they do, and what they wait for.
 //! Not here: nodes and links (node.rs).
 
+use super::stands::runs_beyond_reach;
 use super::{Trouble, degraded, down, joined};
 use crate::text::{quoted, several};
 use crate::time::{Local, span};
-use systole_core::status::{FollowStatus, GroupStatus, Period, Wait};
+use systole_core::status::{FollowStatus, GroupStatus, Partition, Period, Wait};
 use systole_core::{ClaimState, Elsewhere, Fitness, Lead};
 use systole_sys::wait::wall_ms;
 
@@ -142,10 +143,16 @@ impl Subject<'_> {
     /// No node that is heard has it. That it runs nowhere is said only where that is known.
     fn ownerless(&self) -> Trouble {
         let Subject { group, name, word, now_ms } = self;
+        if let Some((node, by)) = runs_beyond_reach(group) {
+            return degraded!("{name} runs on {node}, which this node cannot reach; {by} still hears it");
+        }
         let why = format!("what keeps it: systole why{word}");
         let outdated = group.copy.as_ref().and_then(|copy| copy.outdated.clone());
         let then = match (&group.waits, &group.follows) {
             _ if let Some(outdated) = outdated => outdated,
+            _ if let Some(Partition::NoQuorum { silent }) = &group.partition => {
+                format!("there is no quorum; if {silent} is off, run here: systole takeover --now")
+            }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said })) if *lead != Lead::Here => {
                 format!("it waits for a leader, and here {said}")
@@ -183,6 +190,11 @@ impl Subject<'_> {
             Fitness::Unable if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => return None,
             Fitness::Unable if group.warm.is_some() => {
                 degraded!("{name} cannot be taken here now: its service is not ready on this node")
+            }
+            Fitness::Unable if let Some(Partition::NoVote { silent }) = &group.partition => {
+                degraded!(
+                    "{name} cannot fail over to this node, which does not hear {silent} although the third node does"
+                )
             }
             Fitness::Unable => degraded!("{name} cannot run here: this node is leaving or cannot act"),
         })

@@ -40,8 +40,14 @@ pub(super) fn of_node(node: &NodeStatus) -> Vec<Trouble> {
     all
 }
 
-fn silent(NodeStatus { name, state, .. }: &NodeStatus) -> Option<Trouble> {
+fn silent(NodeStatus { name, state, stopped, seen_by, .. }: &NodeStatus) -> Option<Trouble> {
     Some(match state {
+        NodeState::Dead if *stopped => {
+            degraded!("node {name} was shut down, so no failover is possible; there: systemctl start systoled")
+        }
+        NodeState::Dead if let Some(by) = seen_by => {
+            degraded!("this node cannot reach node {name}, but {by} hears it: check the network between the two nodes")
+        }
         NodeState::Dead => {
             degraded!(
                 "node {name} is dead, or out of reach: check its power and cables, then there: systemctl start systoled"

@@ -2,7 +2,7 @@
 //! Not here: what is told of it (notices, the page).
 
 use std::collections::BTreeMap;
-use systole_core::status::{GroupStatus, Named, NodeStatus};
+use systole_core::status::{GroupStatus, Named, NodeStatus, Partition};
 use systole_core::{ClaimState, Elsewhere, Fitness, NodeName, NodeState, Status};
 
 const CANNOT: &str = " cannot start it";
@@ -18,14 +18,24 @@ pub enum Stands {
 
 /// As this node sees it.
 pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
-    if group.serving(me).next().is_some() {
+    if group.serving(me).next().is_some() || runs_beyond_reach(group).is_some() {
         return Stands::Served;
     }
     match (&group.elsewhere, group.here) {
         (Some(Elsewhere::Answers { serves, .. }), _) if *serves != Some(false) => Stands::Served,
+        _ if matches!(group.partition, Some(Partition::NoQuorum { .. })) => Stands::Down,
         (_, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping) => Stands::Tried,
         _ if !group.starting.is_empty() => Stands::Tried,
         _ => Stands::Down,
+    }
+}
+
+/// The unreachable node that runs the group, and the witness or node that hears it. Not if the service is seen to be down.
+pub(super) fn runs_beyond_reach(group: &GroupStatus) -> Option<(&NodeName, &str)> {
+    match (&group.partition, &group.elsewhere) {
+        (_, Some(Elsewhere::Answers { serves: Some(false), .. })) => None,
+        (Some(Partition::RunsOn { node, by }), _) => Some((node, by)),
+        _ => None,
     }
 }
 
@@ -41,6 +51,9 @@ pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, 
     }
     if maintained {
         why.push("nothing is started during maintenance".to_owned());
+    }
+    if let Some(Partition::NoQuorum { silent }) = &group.partition {
+        why.push(format!("there is no quorum. If {silent} is off, run on {}: systole takeover --now", status.node));
     }
     match why.pop() {
         Some(last) if why.is_empty() => last,
@@ -74,4 +87,23 @@ fn of_node(
         Some(Fitness::Unable) => Some(format!("{name} cannot take it now")),
         Some(Fitness::Fit) | None => None,
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_partition_is_an_outage_only_without_a_quorum() {
+    let status = crate::samples::status();
+    let (me, peer) = (&status.node, status.nodes[1].name.clone());
+    let during = |partition| GroupStatus {
+        partition: Some(partition),
+        owners: Vec::new(),
+        here: ClaimState::Want,
+        ..status.groups[0].clone()
+    };
+    let unreachable = during(Partition::RunsOn { node: peer.clone(), by: "the witness pi".into() });
+    assert_eq!(stands(&unreachable, me), Stands::Served);
+    let outvoted = during(Partition::NoQuorum { silent: peer });
+    assert_eq!(stands(&outvoted, me), Stands::Down);
+    let cure = "there is no quorum. If beta is off, run on alpha: systole takeover --now";
+    assert_eq!(why_down(&outvoted, &status, &BTreeMap::new()), cure);
 }

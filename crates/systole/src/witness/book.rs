@@ -11,10 +11,15 @@ use systole_core::{GroupId, Message, NodeName, Witness};
 /// How often the log tells of a disk that fails.
 const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(600));
 
+/// How often the disk is checked for room, while a pair has replicas.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
 pub struct BookFile {
     store: Store<Directory>,
     name: String,
     complaints: Window,
+    /// When the disk was last checked for room.
+    checked: Option<Instant>,
 }
 
 impl BookFile {
@@ -25,13 +30,18 @@ impl BookFile {
         if let Found::Bytes(bytes) = store.read(&name) {
             witness.book = rights::parse(&bytes);
         }
-        BookFile { store, name, complaints: Window::default() }
+        BookFile { store, name, complaints: Window::default(), checked: None }
     }
 
     /// Before the message is answered. That holds all pairs up for one write, which only a failure asks for.
     pub fn write_for(&mut self, message: &Message, witness: &mut Witness) {
+        if witness.book.is_some() && self.checked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
+            (witness.disk_failed, self.checked) = (self.store.has_room().is_err(), Some(Instant::now()));
+        }
         let Some(book) = witness.next_book(message, || draw_life() as u32) else { return };
-        match self.store.replace(&self.name, rights::text(&book).as_bytes()) {
+        let written = self.store.replace(&self.name, rights::text(&book).as_bytes());
+        witness.disk_failed = written.is_err();
+        match written {
             Ok(()) => witness.book = Some(book),
             Err(error) if self.complaints.admit(Instant::now(), COMPLAINTS) => eprintln!(
                 "systoled: cannot write {} in the state directory ({error}): no copy of {} gets the right to go on alone from here",

@@ -20,6 +20,8 @@ struct Rack {
     dark: bool,
     /// Each switching: `alpha/off`.
     switched: Vec<String>,
+    /// The plug that is labelled beta feeds another machine. The value says whether that one is on.
+    wrong_plug: Option<bool>,
 }
 
 impl Rack {
@@ -39,7 +41,7 @@ impl Rack {
         };
         let strip = std::thread::spawn(listen).join().unwrap();
         strip.set_nonblocking(true).unwrap();
-        Rack { pair, strip, dark: false, switched: Vec::new() }
+        Rack { pair, strip, dark: false, switched: Vec::new(), wrong_plug: None }
     }
 
     /// Alpha serves, and each node has tested the plug of the other.
@@ -80,6 +82,10 @@ impl Rack {
             assert!(name == "beta" || other.apache().is_empty(), "taken before the shot\n{}", self.pair.logs());
         }
         self.switched.extend((verb != "is").then(|| path.to_owned()));
+        if let Some(on) = self.wrong_plug.as_mut().filter(|_| name == "beta") {
+            *on = verb == "on" || (*on && verb != "off");
+            return if *on { "200 OK\r\n\r\nON" } else { "200 OK\r\n\r\nOFF" };
+        }
         let member = self.pair.both_mut().into_iter().find(|member| member.name() == name).unwrap();
         match (verb, member.node.is_on()) {
             ("off", true) => drop(member.power_cut()),
@@ -196,4 +202,24 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
         .sh("grep -rl hunter /var/lib/heartbeat /run/systole; stat -c %a /var/lib/heartbeat/accepted/ha.cf");
     assert_eq!(told, "600\n");
     assert!(!(rack.pair.logs() + &page).contains("hunter"));
+}
+
+#[test]
+fn a_fence_that_has_failed_its_test_is_not_believed_even_after_a_restart() {
+    let mut rack = Rack::up();
+    rack.wrong_plug = Some(true);
+    let (code, said) = rack.systole("fence test beta --yes");
+    assert!(code == Some(1) && said.contains("Was it another machine?"), "{said}");
+    rack.pair.alpha.stop();
+    rack.pair.alpha.start();
+    rack.serves("beta");
+    rack.wait("the finding", |rack| fence(&rack.pair.alpha)["fails"].to_string().contains("failed its last test"));
+    rack.wait("alpha to hear beta", |rack| rack.pair.alpha.sees("beta") == "active");
+    assert_eq!(rack.systole("status").0, Some(1));
+
+    let from = Instant::now();
+    rack.pair.beta.node.silence(true).unwrap();
+    rack.wait("its refusal", |rack| rack.pair.alpha.why().contains("failed its last test"));
+    assert_eq!(rack.switched, ["beta/off", "beta/on"], "{}", rack.pair.logs());
+    rack.pair.never_two(from);
 }

@@ -2,9 +2,12 @@
 //! Not here: the same in virtual time (scenarios/witness-*), the ways to a folder by themselves (hands/folder).
 
 mod beside;
+mod etcd;
 mod figures;
 mod folders;
 mod nodes;
+mod readiness;
+mod ssh;
 
 use crate::pair::{Member, Pair, pair_with, write};
 use std::time::Instant;

@@ -37,13 +37,13 @@ fn every_state_and_fitness_has_its_own_letter() {
 
 #[test]
 fn a_later_version_is_understood_as_far_as_it_goes() {
-    let later = "7 q=anything d=0a2b3c4d h=beta/1/2/new g=a1b2c3d4/r/5/f//new zz=";
+    let later = "8 q=anything d=0a2b3c4d h=beta/1/2/new g=a1b2c3d4/r/5/f//new zz=";
     let beat = decode(later).unwrap();
-    assert_eq!((beat.version, beat.hears.len(), beat.claims.len()), (7, 1, 1));
+    assert_eq!((beat.version, beat.hears.len(), beat.claims.len()), (8, 1, 1));
     assert_eq!(beat.claims[0].to, None);
     // The same words in the versions known here are an error of the sender.
     for word in ["q=anything", "h=beta/1/2/new", "g=a1b2c3d4/r/5/f//new", "g=a1b2c3d4/r/5/f/beta/new", "zz="] {
-        decode(&format!("7 d=0a2b3c4d {word}")).unwrap();
+        decode(&format!("8 d=0a2b3c4d {word}")).unwrap();
         for version in [1, 2, 3, 4] {
             assert_eq!(decode(&format!("{version} d=0a2b3c4d {word}")), Err(Reject::BadBeat), "{word}");
         }
@@ -92,7 +92,7 @@ fn whom_the_sender_reaches_outside_is_a_word_of_version_4() {
         assert_eq!(decode(&format!("4 d=0a2b3c4d {bad}")), Err(Reject::BadBeat), "{bad}");
     }
     assert_eq!(decode("3 d=0a2b3c4d o=0"), Err(Reject::BadBeat));
-    decode("7 d=0a2b3c4d o=0/0000000a+/0000000b+new").unwrap();
+    decode("8 d=0a2b3c4d o=0/0000000a+/0000000b+new").unwrap();
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_maintenance_is_a_word_of_version_4() {
         assert_eq!(decode(&format!("4 d=0a2b3c4d {bad}")), Err(Reject::BadBeat), "{bad}");
     }
     assert_eq!(decode("3 d=0a2b3c4d m=1/1/1/"), Err(Reject::BadBeat));
-    decode("7 d=0a2b3c4d m=1/1/1//0000000a/new").unwrap();
+    decode("8 d=0a2b3c4d m=1/1/1//0000000a/new").unwrap();
 }
 
 #[test]
@@ -194,7 +194,25 @@ fn a_vote_is_a_word_of_version_5() {
         assert_eq!(decode(&format!("5 d=0a2b3c4d {bad}")), Err(Reject::BadBeat), "{bad}");
     }
     assert_eq!(decode("4 d=0a2b3c4d v=00000007/0/0/0////0//"), Err(Reject::BadBeat));
-    decode("7 d=0a2b3c4d v=00000007/0/8/0////0///new").unwrap();
+    decode("8 d=0a2b3c4d v=00000007/0/8/0////0///////new").unwrap();
+}
+
+#[test]
+fn the_extensions_of_a_vote_fit_into_version_5_and_the_challenge_needs_version_7() {
+    let vote = |text: &str| {
+        assert_eq!(encode(&decode(text).unwrap()), text);
+        decode(text).unwrap().vote.unwrap()
+    };
+    let isolated = vote("5 d=0a2b3c4d v=00000007/2/0/c2////0//");
+    assert_eq!((isolated.misses, isolated.extended, isolated.isolated, isolated.disk_failed), (2, true, true, false));
+    let trial = vote("5 d=0a2b3c4d v=00000007/2/0/ff////0//");
+    assert_eq!((trial.misses, trial.extended, trial.isolated), (u8::MAX, false, false));
+    let both = vote("7 d=0a2b3c4d v=00000007/2/0/80////0/1/0/1f/abc/def/0");
+    assert_eq!(both.challenge.map(|challenge| (challenge.number, challenge.value)), Some((0x1f, 0xabc)));
+    assert_eq!(both.response.map(|response| (response.value, response.passed)), Some((0xdef, false)));
+    for bad in ["6 d=0a2b3c4d v=00000007/2/0/80////0/1/0/1f/abc//", "7 d=0a2b3c4d v=00000007/2/0/80////0/1/0/1f///"] {
+        assert_eq!(decode(bad), Err(Reject::BadBeat), "{bad}");
+    }
 }
 
 #[test]
@@ -207,5 +225,5 @@ fn a_copy_is_a_word_of_version_6() {
     for bad in ["1/a2/n/0", "1/w2a/n/0", "1/n/x/0", "1/n/n", "1/n/n/0/new", "1/n/n/0 c=00000007/2/n/n/0"] {
         assert_eq!(decode(&format!("6 d=0a2b3c4d c=00000007/{bad}")), Err(Reject::BadBeat), "{bad}");
     }
-    decode("7 d=0a2b3c4d c=00000007/1/n/n/0/new").unwrap();
+    decode("8 d=0a2b3c4d c=00000007/1/n/n/0/new").unwrap();
 }

@@ -1,14 +1,21 @@
 //! How a vote is spelled: `v=THIRD/NUMBER/FLAGS/MISSES/MOTION/OUT/SPARES/BACKS/MARK/NEWEST`. FLAGS has 1 for `reaches`, 2 for `asks` and 4 for `missed`;
 //! MOTION is a letter for its cause and a seat. MOTION, OUT, SPARES, MARK and NEWEST are empty where there is none.
+//!
+//! MISSES has a bit for each seat. Earlier versions refuse other FLAGS but ignore the bits of unused seats, so these carry 0x80 for
+//! `extended`, 0x40 for `isolated` and 0x20 for `disk_failed`. The value 0xff, which `systole witness test` sends, carries no flags.
+//! Version 7 appends `/NAME/VALUE/ANSWERED/PASSED`: the challenge and the response, each with two empty parts where there is none.
 //! Not here: what a vote means (systole-core).
 
 use super::{Parts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
-use systole_core::beat::BEAT_VERSION;
-use systole_core::vote::{Cause, Motion, Newest, Seat, Vote};
+use systole_core::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
+use systole_core::vote::{Cause, Challenge, Motion, Newest, Response, Seat, Vote};
 
+const EXTENDED: u8 = 0x80;
+const ISOLATED: u8 = 0x40;
+const DISK_FAILED: u8 = 0x20;
 const CAUSES: [(Cause, &str); 3] = [(Cause::Sign, "p"), (Cause::Silence, "s"), (Cause::Taken, "t")];
 
-pub(super) fn push(out: &mut String, vote: &Vote) {
+pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
     let part = |out: &mut String, number: Option<u64>| {
         out.push('/');
         number.into_iter().for_each(|number| push_hex(out, number));
@@ -17,7 +24,8 @@ pub(super) fn push(out: &mut String, vote: &Vote) {
     push_digits(out, vote.third.into(), 8);
     part(out, Some(vote.number));
     part(out, Some(u64::from(vote.reaches) | u64::from(vote.asks) << 1 | u64::from(vote.missed) << 2));
-    part(out, Some(vote.misses.into()));
+    let extensions = [(vote.extended, EXTENDED), (vote.isolated, ISOLATED), (vote.disk_failed, DISK_FAILED)];
+    part(out, Some(extensions.iter().filter(|(set, _)| *set).fold(vote.misses, |bits, (_, bit)| bits | bit).into()));
     out.push('/');
     if let Some(Motion { against, cause }) = vote.motion {
         out.push_str(letter(&CAUSES, cause));
@@ -28,13 +36,20 @@ pub(super) fn push(out: &mut String, vote: &Vote) {
     part(out, Some(vote.backs_ms.into()));
     part(out, vote.folder.map(|newest| newest.mark.into()));
     part(out, vote.folder.map(|newest| newest.number));
+    if version >= BEAT_WITH_CHALLENGE {
+        part(out, vote.challenge.map(|challenge| challenge.number));
+        part(out, vote.challenge.map(|challenge| challenge.value.into()));
+        part(out, vote.response.map(|response| response.value.into()));
+        part(out, vote.response.map(|response| response.passed.into()));
+    }
 }
 
 pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
     let mut parts = Parts { rest: Some(value), mark: b'/' };
     let (third, number) = (eight_digits(parts.next()?)?, hex(parts.next()?)?);
     let flags = hex(parts.next()?).filter(|flags| *flags < 8 || version > BEAT_VERSION)?;
-    let misses = small(parts.next()?)?;
+    let bits: u8 = small(parts.next()?)?;
+    let extensions = if bits == u8::MAX { 0 } else { bits & (EXTENDED | ISOLATED | DISK_FAILED) };
     let motion = optional(parts.next()?, |text| {
         let (cause, seat) = text.split_at_checked(1)?;
         Some(Motion { against: Seat(small(seat)?), cause: of_letter(&CAUSES, cause)? })
@@ -42,14 +57,46 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
     let mut seat = || Some(optional(parts.next()?, small)?.map(Seat));
     let (out, spares) = (seat()?, seat()?);
     let backs_ms = small(parts.next()?)?;
-    let folder = match (optional(parts.next()?, small)?, optional(parts.next()?, hex)?) {
-        (Some(mark), Some(number)) => Some(Newest { mark, number }),
-        (None, None) => None,
-        _ => return None,
-    };
+    let folder = pair(&mut parts, small, hex)?.map(|(mark, number)| Newest { mark, number });
+    let (mut challenge, mut response) = (None, None);
+    if version >= BEAT_WITH_CHALLENGE && parts.rest.is_some() {
+        challenge = pair(&mut parts, hex, small)?.map(|(number, value)| Challenge { number, value });
+        response = pair(&mut parts, small, super::flag)?.map(|(value, passed)| Response { value, passed });
+    }
     let [reaches, asks, missed] = [1, 2, 4].map(|flag| flags & flag != 0);
-    let vote = Vote { third, number, reaches, asks, misses, missed, motion, out, spares, backs_ms, folder };
+    let [extended, isolated, disk_failed] = [EXTENDED, ISOLATED, DISK_FAILED].map(|bit| extensions & bit != 0);
+    let vote = Vote {
+        third,
+        number,
+        reaches,
+        asks,
+        misses: bits & !extensions,
+        missed,
+        motion,
+        out,
+        spares,
+        backs_ms,
+        folder,
+        extended,
+        isolated,
+        disk_failed,
+        challenge,
+        response,
+    };
     (version > BEAT_VERSION || parts.next().is_none()).then_some(vote)
+}
+
+/// Two parts that are both empty, or both understood.
+fn pair<A, B>(
+    parts: &mut Parts<'_>,
+    first: fn(&str) -> Option<A>,
+    second: fn(&str) -> Option<B>,
+) -> Option<Option<(A, B)>> {
+    match (optional(parts.next()?, first)?, optional(parts.next()?, second)?) {
+        (Some(first), Some(second)) => Some(Some((first, second))),
+        (None, None) => Some(None),
+        _ => None,
+    }
 }
 
 fn small<T: TryFrom<u64>>(text: &str) -> Option<T> {

@@ -23,6 +23,9 @@ pub struct Device {
     pub way: Way,
     /// How long one switching may take, with the proof of it.
     pub deadline: Duration,
+    /// `every=`: the pause between two status requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub every: Option<Duration>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +140,20 @@ impl Device {
     /// It is made for trials: it says yes, and switches nothing.
     pub fn pretends(&self) -> bool {
         matches!(self.kind(), "null" | "fence_dummy")
+    }
+
+    /// All that decides which machine it switches, so a new password leaves it the same. The text may hold secrets.
+    pub fn identity(&self) -> String {
+        let text = |value: &Value| value.text().map_or_else(|| format!("{value:?}"), str::to_owned);
+        let parts: Vec<String> = match &self.way {
+            Way::Http(http) => [&http.off.url, &http.is].into_iter().chain(&http.off.body).map(text).collect(),
+            Way::Agent { options, .. } => {
+                let public = options.iter().filter(|(name, _)| !is_secret(name));
+                public.map(|(name, value)| format!("{name}={}", text(value))).collect()
+            }
+            Way::Stonith { parameters, .. } => vec![text(parameters)],
+        };
+        format!("{}\n{}", self.kind(), parts.join("\n"))
     }
 
     /// The files with its secrets.

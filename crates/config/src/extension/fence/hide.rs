@@ -24,7 +24,8 @@ pub(crate) fn shown(line: &str) -> Option<usize> {
         (first && (alike || text.starts_with("fence_"))) || text.ends_with("stonith_host")
     };
     let at = all.iter().enumerate().position(begins)?;
-    let harmless = all[at + 1..].iter().take(2).take_while(|word| !word.text.contains(['=', ':']));
+    let harmless =
+        all[at + 1..].iter().take(2).take_while(|word| !word.text.trim_end_matches(':').contains(['=', ':']));
     Some(harmless.last().unwrap_or(&all[at]).span.end)
 }
 

@@ -7,6 +7,9 @@ use crate::input::Refusal;
 use crate::names::NodeName;
 use std::fmt;
 
+/// The only way past a peer that is known to be alive.
+const FORCE: &str = "to force a failover, switch it off";
+
 /// Why it is not (yet) safe. `Display` is for the decision record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Doubt {
@@ -42,6 +45,8 @@ pub(crate) enum Doubt {
     AsksVoice,
     /// Silent here, and the third voice does not count it out.
     HeardBy { silent: NodeName, voice: String },
+    /// Its heartbeats arrive, it does not hear this node, and no vote replaces its consent.
+    Deaf { node: NodeName },
     /// Silent, and so is the third voice: this node may be the one that is cut off.
     NoVoice { silent: NodeName, voice: String },
     /// It was the last of three nodes, and needs no lease.
@@ -121,12 +126,13 @@ impl fmt::Display for Doubt {
             Doubt::JustReconnected { silent } => {
                 write!(f, "{silent} is silent, but a link of this node has come back just now, and may bring its beats")
             }
-            Doubt::NeedsLease { silent } => {
-                write!(f, "{silent} is silent; with more than two nodes silence is no proof, a lease is needed")
-            }
+            Doubt::NeedsLease { silent } => f.write_str(&without_quorum(silent)),
             Doubt::AsksVoice => f.write_str("the other voices are being asked"),
             Doubt::HeardBy { silent, voice } => {
-                write!(f, "{silent} is silent here, but {voice} hears it: look at the links between the nodes")
+                write!(f, "{silent} is silent here, but {voice} hears it: check the links between the nodes; {FORCE}")
+            }
+            Doubt::Deaf { node } => {
+                write!(f, "{node} sends heartbeats but does not hear this node, so it cannot agree; {FORCE}")
             }
             Doubt::NoVoice { silent, voice } => f.write_str(&unseconded(silent, &format!("{voice} gives no vote"))),
             Doubt::LeftAlone { silent, by } => {
@@ -149,6 +155,13 @@ impl fmt::Display for Doubt {
 fn unstopped(on: &NodeName, alive: bool) -> String {
     let vouch = if alive { "" } else { &format!("; if nothing of it runs there for certain: {Takeover}") };
     format!("a stop failed on {on}, something may still run there: repair it there, then `{Cleanup}`{vouch}")
+}
+
+fn without_quorum(silent: &NodeName) -> String {
+    format!(
+        "{silent} is silent, and without a quorum that proves nothing among more than two nodes; if it is off for certain: \
+         {TakeoverNow}"
+    )
 }
 
 fn unseconded(silent: &NodeName, why: &str) -> String {

@@ -12,6 +12,7 @@ impl fmt::Display for Ground {
             Ground::NeverGone { unheard } => {
                 write!(f, "its address never expired, and no other machine answers for it ({unheard} is not heard yet)")
             }
+            Ground::Isolated { node } => write!(f, "{node} holds nothing, and hears neither a node nor a witness"),
             Ground::Left { node } => write!(f, "{node} has released everything and left"),
             Ground::Released { by, because: Because::Planned } => write!(f, "released by {by}, a planned move"),
             Ground::Released { by, because: Because::Leaving } => write!(f, "released by {by}, which shuts down"),

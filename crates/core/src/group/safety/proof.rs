@@ -37,7 +37,8 @@ impl SafeToTake {
     pub(crate) fn from(&self) -> Option<&NodeName> {
         match &self.ground {
             Ground::Free => None,
-            Ground::Left { node } | Ground::Unread { node, .. } | Ground::Vouched { node, .. } => Some(node),
+            Ground::Left { node } | Ground::Isolated { node } => Some(node),
+            Ground::Unread { node, .. } | Ground::Vouched { node, .. } => Some(node),
             Ground::Released { by, .. } => Some(by),
             Ground::NeverGone { unheard } => Some(unheard),
             Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. } => Some(silent),

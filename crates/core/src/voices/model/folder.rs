@@ -1,6 +1,6 @@
 //! A folder as the witness. It has no clock, and remembers nothing but numbers.
 
-use super::{Doubled, Game, Mistake, Node, RIGHT, explore, mistaken, was_taken};
+use super::{Doubled, Game, Mistake, Node, RIGHT, WITH_PROMISES, explore, mistaken, was_taken};
 use crate::question::Made;
 use crate::time::Moment;
 use crate::voices::row::{Purpose, Row};
@@ -93,7 +93,7 @@ impl State {
                 let (mut state, won) =
                     if majority && quiet { self.ask(me, Purpose::Win, false) } else { (self, false) };
                 if node.rule().takes(won) {
-                    state.nodes[me] = state.nodes[me].take(self.nodes[1 - me])?;
+                    state.nodes[me] = state.nodes[me].take(self.nodes[1 - me], game)?;
                 }
                 next.push(state);
             }
@@ -110,6 +110,7 @@ fn play(game: Game) -> Result<BTreeSet<State>, Doubled> {
 #[test]
 fn with_a_folder_no_loss_and_no_crash_makes_two_holders() {
     let states = play(RIGHT).unwrap_or_default();
+    assert!(!states.is_empty(), "two nodes hold the group");
     assert!(states.iter().any(|state| was_taken(state.nodes, RIGHT)));
 }
 
@@ -117,4 +118,10 @@ fn with_a_folder_no_loss_and_no_crash_makes_two_holders() {
 fn each_deliberate_mistake_of_a_folder_is_found() {
     mistaken(&[Mistake::NoTransit, Mistake::Blind, Mistake::Late])
         .for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+}
+
+#[test]
+fn promises_make_no_second_holder() {
+    let states = play(WITH_PROMISES).unwrap_or_default();
+    assert!(states.iter().any(|state| state.nodes[0].spared && state.nodes[0].holds));
 }

@@ -1,6 +1,6 @@
 //! A machine as the witness.
 
-use super::{Doubled, Game, Mistake, Node, RIGHT, explore, mistaken, was_taken};
+use super::{Doubled, Game, Mistake, Node, RIGHT, WITH_PROMISES, explore, mistaken, was_taken};
 use crate::voices::ballot::{Ballot, Voter};
 use crate::vote::{Cause, Motion, Seat, Vote};
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ impl State {
             }
             if !node.holds && node.rule().takes(self.seconded[me] && node.by_witness < game.lease) {
                 let mut state = self;
-                state.nodes[me] = node.take(self.nodes[1 - me])?;
+                state.nodes[me] = node.take(self.nodes[1 - me], game)?;
                 next.push(state);
             }
         }
@@ -96,10 +96,17 @@ fn play(game: Game) -> Result<BTreeSet<State>, Doubled> {
 #[test]
 fn with_a_machine_no_loss_and_no_crash_makes_two_holders() {
     let states = play(RIGHT).unwrap_or_default();
+    assert!(!states.is_empty(), "two nodes hold the group");
     assert!(states.iter().any(|state| state.seconded[1] && was_taken(state.nodes, RIGHT)));
 }
 
 #[test]
 fn each_deliberate_mistake_of_a_machine_is_found() {
     mistaken(&[Mistake::NoTransit, Mistake::Forgetful]).for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+}
+
+#[test]
+fn promises_make_no_second_holder() {
+    let states = play(WITH_PROMISES).unwrap_or_default();
+    assert!(states.iter().any(|state| state.nodes[0].spared && state.nodes[0].holds));
 }

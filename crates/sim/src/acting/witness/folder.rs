@@ -6,8 +6,8 @@ use crate::clock::{MS, SECOND};
 use crate::world::World;
 use std::collections::BTreeMap;
 use systole_core::right::{Line, Right};
-use systole_core::vote::Seat;
-use systole_core::{Creation, GroupId, Input, Made, Newest, Reply};
+use systole_core::vote::{Challenge, Seat};
+use systole_core::{ChallengeResult, ChallengeStep, Creation, GroupId, Input, Made, Newest, Reply, StoreFault};
 
 /// Hands gives a question up after this time.
 const DEADLINE_NS: u64 = 10 * SECOND;
@@ -20,11 +20,13 @@ pub(super) struct Folder {
     /// Who made the newest number, and whether it counts the other node out.
     maker: Option<(usize, bool)>,
     lines: BTreeMap<GroupId, Line>,
+    /// The newest challenge of each node.
+    challenges: BTreeMap<usize, Challenge>,
 }
 
 impl Folder {
     pub(super) fn marked(mark: u32) -> Folder {
-        Folder { newest: Newest { mark, number: 0 }, maker: None, lines: BTreeMap::new() }
+        Folder { newest: Newest { mark, number: 0 }, maker: None, lines: BTreeMap::new(), challenges: BTreeMap::new() }
     }
 }
 
@@ -40,6 +42,7 @@ pub(crate) enum Wish {
     Row(Option<Creation>),
     /// A number of that copy.
     Right(GroupId, u64),
+    Challenge(ChallengeStep),
 }
 
 impl World {
@@ -54,19 +57,48 @@ impl World {
         let failed = |why: &str| match request.wish {
             Wish::Row(_) => Reply::Folder { answer: Err(why.into()) },
             Wish::Right(copy, _) => Reply::Right { copy, line: None },
+            Wish::Challenge(_) => Reply::Challenged { result: ChallengeResult::Error(why.into()) },
         };
         if !self.reaches_witness(node) || self.random.chance(self.weather.loss) {
             let gives_up = self.now >= request.until || self.nodes[node].hands_life != request.hands_life;
             let errand = if gives_up { reply(failed("it does not answer")) } else { Errand::Request(request) };
             return self.send_errand(node, AGAIN_NS, errand);
         }
+        self.swap_cache(node);
         let answer = match request.wish {
             Wish::Row(create) => Reply::Folder { answer: self.folder_answers(node, create) },
             Wish::Right(copy, number) => Reply::Right { copy, line: self.folder_grants(node, copy, number) },
+            Wish::Challenge(step) => Reply::Challenged { result: self.folder_challenges(node, step) },
         };
+        self.swap_cache(node);
         let lost = self.witness.ailments.mute > 0 && self.random.chance(500);
         let way = MS + self.way_to_witness();
         self.send_errand(node, way, reply(if lost { failed("the connection broke") } else { answer }));
+    }
+
+    /// Puts what that node sees in the place of the folder, or the folder back.
+    fn swap_cache(&mut self, node: usize) {
+        if let Some(cache) = self.witness.cache.as_mut().filter(|_| node == 1) {
+            std::mem::swap(cache, &mut self.witness.folder);
+        }
+    }
+
+    fn folder_challenges(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
+        let (ailments, challenges) = (&self.witness.ailments, &mut self.witness.folder.challenges);
+        if ailments.full > 0 {
+            return ChallengeResult::Error("No space left on device".into());
+        }
+        let ChallengeStep::Verify(announced) = step else {
+            let number = challenges.get(&node).map_or(0, |newest| newest.number) + 1;
+            let challenge = Challenge { number, value: self.random.number() as u32 };
+            challenges.insert(node, challenge);
+            return ChallengeResult::Posted(challenge);
+        };
+        match challenges.iter().find(|(writer, _)| **writer != node).map(|(_, found)| *found) {
+            Some(found) if found.number > announced.number => ChallengeResult::Superseded,
+            Some(found) if found == announced && ailments.agreeable == 0 => ChallengeResult::Verified,
+            _ => ChallengeResult::Failed(StoreFault::NotShared),
+        }
     }
 
     fn folder_grants(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, Line)> {

@@ -36,11 +36,13 @@ fn incidents(stage: &Stage) -> Vec<Incident> {
     all
 }
 
-/// Plays each fault once instead of at several moments, which leaves time for more configurations.
+/// Plays most faults once instead of at several moments, which leaves time for more configurations. After a killed daemon the
+/// overlap can be so short that the moment decides, so those faults are played as `rehearse` plays them.
 fn rehearsed(stage: &Stage, seed: u64) -> Level {
     let mut rows = Vec::new();
     for incident in incidents(stage) {
-        let row = Row { runs: vec![stage.play(&incident, seed)], incident };
+        let moments = if incident.kind == Kind::Unwatched { 1..=crate::rehearse::trial::DICE } else { seed..=seed };
+        let row = Row { runs: moments.map(|moment| stage.play(&incident, moment)).collect(), incident };
         let decides = row.two_masters();
         rows.push(row);
         if decides {

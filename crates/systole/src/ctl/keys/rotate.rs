@@ -18,9 +18,9 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use systole_config::{Key, Rotation};
+use systole_config::{Key, Rotation, Witness};
 use systole_core::status::{KeyId, NodeStatus};
-use systole_core::{NodeState, Status};
+use systole_core::{NodeName, NodeState, Status};
 
 const LOOK: Duration = Duration::from_millis(20);
 /// A wait that takes longer says for whom.
@@ -50,11 +50,17 @@ struct Change<'a> {
     client: Client<'a>,
     path: PathBuf,
     end: Instant,
+    /// The witness machine, which has a copy of the keys.
+    witness: Option<NodeName>,
 }
 
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     let end = Instant::now() + Duration::from_secs(arguments.wait.into());
-    let change = Change { client: Client::of(paths), path: paths.config().join(FILE), end };
+    let witness = match crate::files::look(paths).files.map(|files| files.configuration.witness) {
+        Ok(Some(Witness::Machine { name, .. })) => Some(name),
+        _ => None,
+    };
+    let change = Change { client: Client::of(paths), path: paths.config().join(FILE), end, witness };
     match change.begin(arguments).and_then(|key| change.finish(&key)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(Stopped::Daemon(error)) => report(Err(error)),
@@ -120,6 +126,11 @@ impl Change<'_> {
             self.client.ask(ReadKeys)?;
         }
         say(&format!("Every node has key {} ({}), and no other.", key.index, key.method));
+        if let Some(witness) = &self.witness {
+            say(&format!(
+                "The witness {witness} still has the old key, and does not count until you copy {FILE} to it."
+            ));
+        }
         Ok(())
     }
 

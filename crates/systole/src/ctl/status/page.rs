@@ -38,7 +38,7 @@ pub fn page(
         silence(&mut out, node, colour);
     }
     if let Some(all) = &status.voices {
-        table(&mut out, &format!("Voices: {}", voices::rule(all.rule)), all.voices.iter().map(voice).collect(), colour);
+        table(&mut out, &format!("Voices: {}", voices::in_force(all)), all.voices.iter().map(voice).collect(), colour);
     }
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
     let media = status.media.iter().map(|medium| {

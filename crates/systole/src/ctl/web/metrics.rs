@@ -44,6 +44,7 @@ pub fn text(seen: &Seen) -> String {
     );
     findings(&mut page, seen);
     fences(&mut page, seen);
+    safeguards(&mut page, seen);
     page.text
 }
 
@@ -68,6 +69,13 @@ fn fences(page: &mut Page, seen: &Seen) {
         "Age of the last good test of a device that switches that node off",
         ages,
     );
+}
+
+fn safeguards(page: &mut Page, seen: &Seen) {
+    let all = seen.status.safeguards.iter().map(|check| {
+        (vec![("kind", check.safeguard.as_str()), ("subject", check.subject.as_str())], u8::from(check.is_healthy()))
+    });
+    page.gauge("systole_safeguard_healthy", "1 while there is fresh evidence that this quorum or fence works", all);
 }
 
 fn groups(page: &mut Page, seen: &Seen) {

@@ -220,7 +220,7 @@ fn witness(all: &VoicesStatus) -> Option<Row> {
 
 fn of_voices(all: &VoicesStatus) -> String {
     let words: String = all.voices.iter().map(|voice| format!("; {} {}", voice.name, voices::word(voice))).collect();
-    format!("Voices: {}{words}", voices::rule(all.rule))
+    format!("Voices: {}{words}", voices::in_force(all))
 }
 
 /// The history of all nodes, day by day, the newest first.

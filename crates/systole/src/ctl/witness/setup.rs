@@ -1,10 +1,9 @@
-//! `systole witness setup`: what a node needs to reach a folder. What is there already is left as it is.
+//! `systole witness setup`: what a node needs to reach a store. What works already is left as it is.
 //! Not here: trying it (witness.rs).
 
-use super::look_at;
-use crate::hands::folder::LATE;
-use crate::hands::folder::bucket::{KEYS, credentials};
-use crate::hands::folder::shell::Ssh;
+use super::{block_on, client};
+use crate::hands::folder::shell::{NEEDS_SHELL, Ssh};
+use crate::hands::folder::{StoreError, bucket, etcd};
 use crate::state::{Directory, Store, Writer};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Read, Write, stdin};
@@ -12,45 +11,92 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use systole_config::{Configuration, Folder, Witness};
 
-/// Appends its input on a line of its own. No `'` and no `!`, as for the script of the folder.
-const APPEND: &str = "sh -c 'umask 077; cd; mkdir -p .ssh && { echo; cat; } >>.ssh/authorized_keys'";
+/// The exit status with which ssh says that it could not log in.
+const SSH_FAILED: i32 = 255;
+
+/// A store that answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reached {
+    Fully,
+    /// Through the forced command of an earlier version.
+    ByOldCommand,
+}
+
+/// Why the key could not be installed.
+enum NotInstalled {
+    NoLogin,
+    NoShell,
+}
 
 pub(super) fn run(witness: &Witness, configuration: &Configuration) -> Result<(), String> {
     let Witness::Folder(folder) = witness else { return Ok(()) };
-    let Err(why) = look_at(folder, configuration) else { return Ok(()) };
-    match folder {
+    match (folder, reach(folder, configuration)) {
+        (_, Ok(Reached::Fully)) => Ok(()),
         // The mount hangs, and would hang this process too.
-        Folder::Dir { .. } if why.starts_with(LATE) => Ok(()),
+        (Folder::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
         // Not its parents: they are missing where the mount is.
-        Folder::Dir { path } => match std::fs::create_dir(path) {
+        (Folder::Dir { path }, _) => match std::fs::create_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
                 Err(format!("{path}: {error}; is it mounted?"))
             }
             _ => Ok(()),
         },
-        Folder::Ssh { login, port, path } => {
-            let ssh = Ssh::new(login, *port, &configuration.directory);
-            let line = authorized(&ssh, path, configuration)?;
-            // By hand the line may have been put there, and only the key of the host be missing.
-            let known = [
-                "BatchMode=yes",
-                "StrictHostKeyChecking=accept-new",
-                "PreferredAuthentications=none",
-                "LogLevel=ERROR",
-            ];
-            let _ = Command::new("ssh").args(ssh.words(&known)).arg("true").stdin(Stdio::null()).output();
-            if look_at(folder, configuration).is_err_and(|why| why.contains("Permission denied (")) {
-                install(&ssh, &line)
-            } else {
-                Ok(())
-            }
+        (Folder::Ssh { login, port, path }, _) => {
+            authorize(&Ssh::new(login, *port, &configuration.directory), path, folder, configuration)
         }
-        Folder::S3 { .. } => keep_keys(&configuration.directory),
+        (Folder::S3 { .. }, _) => keep_keys(&configuration.directory),
+        (Folder::Etcd(_), Err(StoreError::Credentials(_))) => keep_password(&configuration.directory),
+        (Folder::Etcd(_), _) => Ok(()),
     }
 }
 
-/// Makes the key unless there is one, and gives its line for `authorized_keys`.
-fn authorized(ssh: &Ssh, path: &str, configuration: &Configuration) -> Result<String, String> {
+fn reach(folder: &Folder, configuration: &Configuration) -> Result<Reached, StoreError> {
+    block_on(async {
+        let mut client = client(folder, configuration, "test");
+        client.ask(None).await?;
+        Ok(if client.has_old_forced_command() { Reached::ByOldCommand } else { Reached::Fully })
+    })
+}
+
+/// Makes the key, and installs it with the forced command for `path` in the place of any earlier line.
+fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configuration) -> Result<(), String> {
+    let public_key = public_key(ssh, configuration)?;
+    // Not `restrict`, which the servers of some routers do not know.
+    let restrictions = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty";
+    let line = format!("command=\"{}\",{restrictions} {public_key}\n", Ssh::command(path));
+    // By hand the line may have been put there, and only the key of the host be missing.
+    let known =
+        ["BatchMode=yes", "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "LogLevel=ERROR"];
+    let _ = Command::new("ssh").args(ssh.words(&known)).arg("true").stdin(Stdio::null()).output();
+    let before = reach(folder, configuration);
+    if !matches!(before, Ok(Reached::ByOldCommand) | Err(StoreError::Credentials(_))) {
+        return Ok(());
+    }
+    let by_hand =
+        format!("add the line above to .ssh/authorized_keys of {}, in the place of any line with that key", ssh.login);
+    match install(ssh, &public_key, &line) {
+        Ok(()) if matches!(reach(folder, configuration), Err(StoreError::Credentials(_))) => Err(format!(
+            "the key is in .ssh/authorized_keys of {}, but the server does not accept it. It ignores that file if others can \
+             write to it or to the home directory; there: chmod go-w ~ ~/.ssh ~/.ssh/authorized_keys",
+            ssh.login
+        )),
+        Ok(()) => Ok(()),
+        Err(NotInstalled::NoShell) => Err(format!("the key cannot be installed for {}: {NEEDS_SHELL}", ssh.login)),
+        Err(NotInstalled::NoLogin) if before.is_ok() => {
+            println!(
+                "\n{line}\nThe installed line is from an earlier version, and may name another directory: {by_hand}."
+            );
+            Ok(())
+        }
+        Err(NotInstalled::NoLogin) => {
+            println!("\n{line}");
+            Err(format!("{by_hand}, then run this again"))
+        }
+    }
+}
+
+/// Makes the key unless there is one.
+fn public_key(ssh: &Ssh, configuration: &Configuration) -> Result<String, String> {
     let keygen = |words: &[&str]| {
         let ended = Command::new("ssh-keygen").args(words).arg("-f").arg(&ssh.key).stdin(Stdio::null()).output();
         let ended = ended.map_err(|error| format!("ssh-keygen: {error}; apt-get install openssh-client"))?;
@@ -65,68 +111,87 @@ fn authorized(ssh: &Ssh, path: &str, configuration: &Configuration) -> Result<St
         keygen(&["-q", "-t", "ed25519", "-N", "", "-C", &format!("systole on {}", configuration.core.me)])?;
         println!("Made {}.", ssh.key.display());
     }
-    let command = Ssh::command(path).replace('"', "\\\"");
-    // Not `restrict`, which the servers of some routers do not know.
-    Ok(format!(
-        "command=\"{command}\",no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty {}\n",
-        keygen(&["-y"])?
-    ))
+    keygen(&["-y"])
 }
 
 /// Logs in as the person would, with their password or agent.
-fn install(ssh: &Ssh, line: &str) -> Result<(), String> {
+fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> {
     println!(
-        "Logging in to {} once, to add this key to .ssh/authorized_keys. It can only create numbers in the folder.",
+        "Logging in to {} once, to put this key into .ssh/authorized_keys. It can only create numbers in the folder.",
         ssh.login
     );
+    // No `'` and no `!`, as for the script of the folder. The file is rewritten in place, because it may be a link, and only
+    // once its new content is complete.
+    let script = format!(
+        "sh -c 'umask 077; cd && mkdir -p .ssh && cd .ssh && touch authorized_keys || exit 1; \
+         grep -vF {} authorized_keys >systole.new; test $? -lt 2 && cat >>systole.new && cat systole.new >authorized_keys && \
+         rm systole.new'",
+        public_key.split(' ').nth(1).ok_or(NotInstalled::NoLogin)?
+    );
     let batch = if stdin().is_terminal() { "BatchMode=no" } else { "BatchMode=yes" };
-    let child = Command::new("ssh").args(ssh.words(&[batch])).arg(APPEND).stdin(Stdio::piped()).spawn();
-    let added = child.and_then(|mut child| {
-        let written = child.stdin.take().map(|mut input| input.write_all(line.as_bytes()));
-        Ok(child.wait()?.success() && matches!(written, Some(Ok(()))))
-    });
-    if added.is_ok_and(|added| added) {
-        return Ok(());
+    let child = Command::new("ssh").args(ssh.words(&[batch])).arg(script).stdin(Stdio::piped()).spawn();
+    let mut child = child.map_err(|_| NotInstalled::NoLogin)?;
+    // A failed login closes the pipe, and the exit status says so.
+    let _ = child.stdin.take().map(|mut input| input.write_all(line.as_bytes()));
+    match child.wait().ok().and_then(|status| status.code()) {
+        Some(0) => Ok(()),
+        Some(SSH_FAILED) | None => Err(NotInstalled::NoLogin),
+        Some(_) => Err(NotInstalled::NoShell),
     }
-    println!("\n{line}");
-    Err(format!("add the line above to .ssh/authorized_keys of {}, then run this again", ssh.login))
 }
 
 /// From the variables of Amazon's tools, from the person at the terminal, or from standard input.
 fn keep_keys(directory: &Path) -> Result<(), String> {
     let variables = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).unwrap_or_default());
-    let given = match credentials(variables.join("\n").as_bytes()) {
-        Some(keys) => Ok(keys.into_bytes()),
-        None if stdin().is_terminal() => ask().map(String::into_bytes),
-        None => {
-            let mut bytes = Vec::new();
-            stdin().take(4096).read_to_end(&mut bytes).map(|_| bytes)
-        }
+    let keys = match bucket::credentials(variables.join("\n").as_bytes()) {
+        None => bucket::credentials(&read_secret(["Access key", "Secret key"])?),
+        keys => keys,
     };
-    let path = directory.join(KEYS);
-    let Some(keys) = credentials(&given.map_err(|error| error.to_string())?) else {
-        return if path.exists() {
-            Ok(())
-        } else {
-            Err("two keys are needed: the access key, then the secret key".into())
-        };
+    keep(directory, bucket::KEYS, keys, "two keys are needed: the access key, then the secret key")
+}
+
+/// From the variables of etcdctl, from the person at the terminal, or from standard input.
+fn keep_password(directory: &Path) -> Result<(), String> {
+    let variables = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| std::env::var(name).unwrap_or_default());
+    let login = match etcd::credentials(variables.join("\n").as_bytes()) {
+        None => etcd::credentials(&read_secret(["User", "Password"])?),
+        login => login,
     };
+    let login = login.map(|(user, password)| format!("{user}:{password}"));
+    keep(directory, etcd::PASSWORD, login, "etcd asks for a login: give USER:PASSWORD on standard input")
+}
+
+/// Writes a secret for root alone. Without a new one the old one stays.
+fn keep(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<(), String> {
+    let path = directory.join(name);
+    let Some(secret) = secret else { return if path.exists() { Ok(()) } else { Err(missing.to_owned()) } };
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let store = Store::new(Directory::new(directory).owned_by(user, group, 0o600), Writer::Command);
-    store.replace(KEYS, format!("{keys}\n").as_bytes()).map_err(|error| format!("{}: {error}", path.display()))?;
+    store.replace(name, format!("{secret}\n").as_bytes()).map_err(|error| format!("{}: {error}", path.display()))?;
     println!("Wrote {}.", path.display());
     Ok(())
 }
 
-fn ask() -> std::io::Result<String> {
-    let (mut keys, shown) = (String::new(), tcgetattr(stdin())?);
-    eprint!("Access key: ");
-    stdin().read_line(&mut keys)?;
+/// Two lines from the terminal, of which the second is not shown; without a terminal, standard input.
+fn read_secret(prompts: [&str; 2]) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = if stdin().is_terminal() {
+        ask(prompts).map(String::into_bytes)
+    } else {
+        stdin().take(4096).read_to_end(&mut bytes).map(|_| bytes)
+    };
+    read.map_err(|error| error.to_string())
+}
+
+fn ask([name, secret]: [&str; 2]) -> std::io::Result<String> {
+    let (mut lines, shown) = (String::new(), tcgetattr(stdin())?);
+    eprint!("{name}: ");
+    stdin().read_line(&mut lines)?;
     let mut hidden = shown.clone();
     hidden.local_modes = (hidden.local_modes - LocalModes::ECHO) | LocalModes::ECHONL;
-    eprint!("Secret key: ");
+    eprint!("{secret}: ");
     tcsetattr(stdin(), OptionalActions::Now, &hidden)?;
-    let read = stdin().read_line(&mut keys);
+    let read = stdin().read_line(&mut lines);
     tcsetattr(stdin(), OptionalActions::Now, &shown)?;
-    read.map(|_| keys)
+    read.map(|_| lines)
 }

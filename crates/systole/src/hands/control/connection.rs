@@ -41,8 +41,9 @@ impl Desk {
     }
 
     /// A status with what hands knows beside it, and with the protection level if that is wanted.
-    fn told(&self, reply: Reply, with_level: bool) -> Told {
-        let Answer::Status(status) = &reply.answer else { return Told::alone(reply) };
+    fn told(&self, mut reply: Reply, with_level: bool) -> Told {
+        let Answer::Status(status) = &mut reply.answer else { return Told::alone(reply) };
+        status.safeguards.extend(self.beside.fences.checks());
         let found = self.beside.found.borrow().told();
         let fences = self.beside.fences.told();
         let safeguards = self.beside.safeguards.as_ref().filter(|_| with_level);

@@ -18,7 +18,9 @@ pub struct Agent {
 
 impl Agent {
     pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, String> {
-        let (mut lines, mut secrets) = (format!("nodename={node}\n"), Secrets::default());
+        // To the agent for Proxmox, `nodename` is the hypervisor and not the machine to switch off.
+        let mut lines = if program.ends_with("fence_pve") { String::new() } else { format!("nodename={node}\n") };
+        let mut secrets = Secrets::default();
         for (name, value) in options {
             let value = secrets.read(value)?;
             if name == "method" && value.eq_ignore_ascii_case("cycle") {
@@ -57,7 +59,12 @@ impl Agent {
         if !self.call("metadata").await?.1.replace('\'', "\"").contains("name=\"reboot\"") {
             return Ok("stays cut off until somebody has restarted it and lets it in: the agent knows no `reboot`");
         }
-        self.switch("on").await.map(|()| ON_AGAIN)
+        self.switch("on").await?;
+        Ok(if self.program.ends_with("fence_sbd") {
+            "stays off: sbd has cleared its slot, and cannot switch it on"
+        } else {
+            ON_AGAIN
+        })
     }
 
     async fn switch(&self, action: &str) -> Result<(), String> {

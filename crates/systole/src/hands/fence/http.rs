@@ -11,8 +11,6 @@ use tokio::time::{Instant, sleep};
 
 /// Bytes of an answer that are searched for the word.
 const ANSWER: u64 = 256 * 1024;
-const USUAL: &str = "globoff\nsilent\nshow-error\nconnect-timeout = 5\nproto = \"=http,https\"\n\
-                     write-out = \"%{stderr}%{http_code}\"\n";
 /// Between two looks at the state. It doubles: a relay is fast, and a cloud counts requests.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
@@ -90,20 +88,18 @@ impl Server {
 
     /// The outer error: no answer; the inner one: a refusal, whose text may repeat a secret. A redirect is not followed.
     async fn call(&self, name: &str, options: &str) -> Result<Result<String, String>, String> {
-        let ended = Curl::new(std::env::vars_os()).run(&format!("{options}{USUAL}"), ANSWER).await?;
-        let said = String::from_utf8_lossy(&ended.stderr);
-        if !ended.status.success() {
-            let cure = match ended.status.code() {
+        let options = format!("{options}connect-timeout = 5\n");
+        let response = Curl::new(std::env::vars_os()).request(&options, ANSWER).await.map_err(|error| {
+            let cure = match error.code {
                 Some(60) => "; name its certificate with cacert= or pin=",
                 Some(77) => "; the user nobody must be able to read the file of cacert=",
                 _ => "",
             };
-            let first = said.lines().next().unwrap_or("curl was killed");
-            return Err(format!("`{name}=` gets no answer{}{cure}", self.secrets.said(first)));
-        }
-        Ok(match said.lines().last().unwrap_or_default() {
-            code if code.starts_with('2') => Ok(String::from_utf8_lossy(&ended.stdout).into_owned()),
-            code @ ("401" | "403") => Err(format!("`{name}=` answers {code}: are password or token right?")),
+            format!("`{name}=` gets no answer{}{cure}", self.secrets.said(&error.to_string()))
+        })?;
+        Ok(match response.status {
+            200..300 => Ok(response.body),
+            code @ (401 | 403) => Err(format!("`{name}=` answers {code}: are password or token right?")),
             code => Err(format!("`{name}=` answers {code}")),
         })
     }

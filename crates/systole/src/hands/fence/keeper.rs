@@ -8,15 +8,23 @@ use crate::hands::asks::Request;
 use crate::hands::task::Locked;
 use crate::hands::work::Report;
 use crate::protocol::{Fencing, Finding};
+use crate::state::fences;
 use crate::time::ms;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
-use systole_core::{Answer, Ask, NodeName};
+use systole_core::readiness::{Check, SwitchTest};
+use systole_core::{Answer, Ask, NodeName, Timing};
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 const LIES: &str = "it says that the node is off while its beats arrive: is it the right plug, and the right word?";
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
+/// The shortest pause between two good status requests, and the longest between two that fail.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+const LONGEST_RETRY: Duration = Duration::from_secs(300);
+/// A pause is at least this many times as long as the request before it, so that a slow agent or board is not kept busy.
+const IDLE_FACTOR: u32 = 20;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
@@ -30,9 +38,9 @@ pub struct Pace {
 }
 
 impl Pace {
-    pub fn of(keepalive: Duration) -> Pace {
-        let beat = 2 * keepalive + Duration::from_secs(1);
-        Pace { every: Duration::from_secs(3600), again: Duration::from_secs(3), beat, rest: REST }
+    pub fn of(timing: &Timing) -> Pace {
+        let (every, beat) = (timing.deadtime().max(SHORTEST_PAUSE), 2 * timing.keepalive() + Duration::from_secs(1));
+        Pace { every, again: (every / 2).min(Duration::from_secs(3)), beat, rest: REST }
     }
 }
 
@@ -47,12 +55,18 @@ pub struct Book {
     lies: bool,
     /// It does not know this node, and another one does: `stonith_host *` names the devices of all nodes.
     spare: bool,
+    switch_test: SwitchTest,
 }
 
 impl Book {
     pub fn told(&self) -> Option<Fencing> {
         let tested_ms = self.good.map(|at| ms(at.elapsed()));
-        (!self.spare).then(|| Fencing { tested_ms, ..self.known.clone() })
+        (!self.spare).then(|| Fencing { tested_ms, switched: self.switch_test.is_passed(), ..self.known.clone() })
+    }
+
+    pub fn check(&self) -> Option<Check> {
+        let Fencing { node, tested_ms, fails, .. } = self.told()?;
+        Some(Check::of_fence(self.about(), &node, &self.switch_test, fails.map_or(Ok(tested_ms), Err)))
     }
 
     fn about(&self) -> String {
@@ -67,6 +81,7 @@ impl Book {
 pub struct Keeper {
     node: NodeName,
     devices: Vec<(Switch, Locked<Book>)>,
+    state_dir: PathBuf,
     asker: Sender<Request>,
     reports: UnboundedSender<Report>,
     pace: Pace,
@@ -80,17 +95,21 @@ impl Keeper {
     pub fn new(
         node: &NodeName,
         switches: Vec<Switch>,
+        state_dir: &Path,
         asker: Sender<Request>,
         reports: UnboundedSender<Report>,
         pace: Pace,
     ) -> Keeper {
         let with_book = |(switch, number): (Switch, usize)| {
             let (device, pretends) = (switch.to_string(), switch.pretends());
-            let known = Fencing { node: node.clone(), number, device, tested_ms: None, fails: None, pretends };
-            (switch, Locked::new(Book { known, good: None, failures: 0, lies: false, spare: false }))
+            let known =
+                Fencing { node: node.clone(), number, device, tested_ms: None, fails: None, pretends, switched: false };
+            let switch_test = SwitchTest::Never;
+            (switch, Locked::new(Book { known, good: None, failures: 0, lies: false, spare: false, switch_test }))
         };
         let devices = switches.into_iter().zip(1..).map(with_book).collect();
-        Keeper { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
+        let state_dir = state_dir.to_owned();
+        Keeper { node: node.clone(), devices, state_dir, asker, reports, pace, shot: Vec::new(), on_at: None }
     }
 
     pub fn books(&self) -> impl Iterator<Item = Locked<Book>> {
@@ -100,10 +119,12 @@ impl Keeper {
     /// A question ends a test that is under way: many devices serve one caller at a time.
     pub async fn serve(mut self, mut questions: Receiver<bool>) {
         let (mut test_at, mut again) = (Instant::now(), self.pace.again);
+        self.read_switch_tests().await;
         loop {
             let test = async {
                 sleep_until(test_at).await;
-                self.test().await
+                let begun = Instant::now();
+                self.test().await.then(|| self.pause_after(begun.elapsed()))
             };
             tokio::select! {
                 biased;
@@ -116,11 +137,26 @@ impl Keeper {
                     self.report(answer(self.node.clone(), off));
                 }
                 () = sleep_until(self.on_at.unwrap_or(test_at)), if self.on_at.is_some() => self.switch_on().await,
-                good = test, if self.on_at.is_none() => {
-                    test_at = Instant::now() + if good { self.pace.every } else { again };
-                    again = if good { self.pace.again } else { (2 * again).min(self.pace.every / 12) };
+                pause = test, if self.on_at.is_none() => {
+                    test_at = Instant::now() + pause.unwrap_or(again);
+                    again = if pause.is_some() { self.pace.again } else { (2 * again).min(LONGEST_RETRY) };
                 }
             }
+        }
+    }
+
+    fn pause_after(&self, took: Duration) -> Duration {
+        let configured = self.devices.iter().filter_map(|(switch, _)| switch.every()).max();
+        configured.unwrap_or_else(|| self.pace.every.max(took * IDLE_FACTOR))
+    }
+
+    /// `systole fence test` writes its results to a file, because it also runs without a daemon.
+    async fn read_switch_tests(&self) {
+        let state_dir = self.state_dir.clone();
+        let read = timeout(STATUS_WITHIN, tokio::task::spawn_blocking(move || fences::read(&state_dir))).await;
+        let Ok(Ok(Some(results))) = read else { return };
+        for (switch, book) in &self.devices {
+            book.lock().switch_test = results.get(&switch.fingerprint()).cloned().unwrap_or_default();
         }
     }
 
@@ -136,8 +172,11 @@ impl Keeper {
             let (switch, book) = &self.devices[at];
             let lies = book.lock().lies;
             let spare = book.lock().spare;
+            let failed_test = book.lock().switch_test.failure();
             let off = if spare {
                 continue;
+            } else if let Some(why) = failed_test {
+                Err(why)
             } else if lies && switch.look().await != Ok(Power::On) {
                 Err(LIES.to_owned())
             } else if shoot {
@@ -172,6 +211,7 @@ impl Keeper {
 
     /// Switches nothing. True when all devices are good.
     async fn test(&self) -> bool {
+        self.read_switch_tests().await;
         let mut found = Vec::new();
         for (switch, _) in &self.devices {
             found.push(match switch.look().await {
@@ -202,7 +242,10 @@ impl Keeper {
             Ok(power) => {
                 (book.failures, book.lies, book.known.fails) = (0, false, None);
                 book.good = if power == Power::Off { book.good } else { Some(Instant::now()) };
-                self.report(Report::Mended(book.about()));
+                match book.switch_test.failure() {
+                    Some(why) => self.report_failure(book, why),
+                    None => self.report(Report::Mended(book.about())),
+                }
                 return power != Power::Off;
             }
         };
@@ -212,13 +255,16 @@ impl Keeper {
         book.failures = book.failures.saturating_add(1);
         // One lost packet wakes nobody.
         if book.failures > 1 || book.lies {
-            let (about, node) = (book.about(), &self.node);
-            let text =
-                format!("{about} ({}) does not work: {why}. Try it: systole fence test {node}", book.known.device);
-            self.report(Report::Found(Finding::new(about, text)));
-            book.known.fails = Some(why);
+            self.report_failure(book, why);
         }
         false
+    }
+
+    fn report_failure(&self, book: &mut Book, why: String) {
+        let (about, node) = (book.about(), &self.node);
+        let text = format!("{about} ({}) does not work: {why}. Try it: systole fence test {node}", book.known.device);
+        self.report(Report::Found(Finding::new(about, text)));
+        book.known.fails = Some(why);
     }
 
     async fn was_heard_since(&self, from: Instant) -> bool {

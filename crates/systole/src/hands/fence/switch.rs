@@ -5,6 +5,8 @@ use super::agent::Agent;
 use super::http::Server;
 use super::stonith::Plugin;
 use crate::text::clean;
+use base64::{Engine, engine::general_purpose::STANDARD};
+use sha2::{Digest, Sha256};
 use std::fmt;
 use std::time::Duration;
 use systole_config::fence::{Device, Way};
@@ -57,6 +59,16 @@ impl Switch {
     pub fn all_of(configuration: &Configuration, node: &NodeName) -> Vec<Switch> {
         let fences = configuration.fences.iter().filter(|fence| fence.node == *node);
         fences.map(|fence| Switch { node: node.clone(), device: fence.device.clone() }).collect()
+    }
+
+    /// Changes whenever the device might switch another machine, and holds no secret.
+    pub fn fingerprint(&self) -> String {
+        STANDARD.encode(Sha256::digest(format!("{}\n{}", self.node, self.device.identity())))
+    }
+
+    /// The pause between two status requests, if ha.cf sets one.
+    pub fn every(&self) -> Option<Duration> {
+        self.device.every
     }
 
     pub fn pretends(&self) -> bool {

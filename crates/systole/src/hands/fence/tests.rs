@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod programs;
+mod readiness;
 
 use super::switch::Power;
 use super::*;
@@ -94,13 +95,15 @@ struct Node {
     fences: Fences,
     reports: UnboundedReceiver<Report>,
     heard: Locked<bool>,
+    state_dir: tempfile::TempDir,
 }
 
 impl Node {
     fn new(lines: &str, every: Duration) -> Node {
         let ((asker, mut requests), (reporter, reports), heard) = (channel(4), unbounded_channel(), Locked::new(false));
         let pace = Pace { every, again: SHORT, beat: SHORT, rest: SHORT };
-        let (fences, hears) = (Fences::paced(&with(lines), &asker, &reporter, pace), heard.clone());
+        let state_dir = tempfile::tempdir().unwrap();
+        let (fences, hears) = (Fences::paced(&with(lines), state_dir.path(), &asker, &reporter, pace), heard.clone());
         tokio::spawn(async move {
             while let Some(Request { reply, .. }) = requests.recv().await {
                 let mut status = crate::samples::status();
@@ -108,7 +111,7 @@ impl Node {
                 let _ = reply.send(Answer::Status(status.into()));
             }
         });
-        Node { fences, reports, heard }
+        Node { fences, reports, heard, state_dir }
     }
 
     async fn next<T>(&mut self, wanted: impl Fn(Report) -> Option<T>) -> T {
@@ -133,7 +136,7 @@ impl Node {
     }
 
     async fn is_tested(&self) {
-        until("a good test", || Fencing::is_tested(&self.fences.tested().told())).await;
+        until("a good test", || self.fences.tested().checks().iter().all(Check::is_healthy)).await;
     }
 }
 
@@ -236,7 +239,7 @@ async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
     assert!(node.found().await.contains("is it the right plug"));
     *node.heard.lock() = false;
     assert!(node.ask(true).await.is_err() && node.ask(false).await.is_err());
-    assert!(!Fencing::is_tested(&node.fences.tested().told()));
+    assert!(!node.fences.tested().checks()[0].is_healthy());
     plug.lock().off = false;
     assert_eq!(node.ask(true).await, Ok(()));
 }
@@ -254,7 +257,7 @@ async fn a_question_does_not_wait_for_a_test_that_hangs() {
 #[tokio::test]
 async fn a_node_without_a_device_is_answered_with_no() {
     let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
-    Fences::start(&configuration(vec![]), &asker, &reporter).ask(beta(), true);
+    Fences::start(&configuration(vec![]), Path::new("/nonexistent"), &asker, &reporter).ask(beta(), true);
     assert!(matches!(reports.try_recv(), Ok(Report::News(Input::Reply(Reply::Fenced { off: Err(_), .. })))));
 }
 

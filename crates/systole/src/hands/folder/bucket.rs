@@ -1,25 +1,29 @@
 //! A folder in an object store. A name is given away by `If-None-Match: *`.
 //! Not here: what its answers mean (folder.rs), running curl (curl.rs).
 
-use super::{KEPT, Listing, TWICE, Verb, is_digits};
-use crate::hands::curl::{Curl, option};
-use sha2::{Digest, Sha256};
+mod signature;
+
+use super::{KEPT, Listing, StoreError, Verb, is_digits};
+use crate::hands::curl::{Curl, Response, option};
+use signature::{Signer, Target};
 use std::path::{Path, PathBuf};
+use systole_sys::wait::wall_ms;
 
 /// The access key and the secret key, beside ha.cf.
 pub const KEYS: &str = "witness.s3";
 /// A page of a listing has at most a thousand names.
 const ANSWERS_MAX: u64 = 1 << 20;
-/// Between a body and its status.
-const END: &str = "\n--status ";
 
 #[derive(Debug)]
 pub struct Bucket {
     curl: Curl,
-    url: String,
+    server: String,
+    bucket: String,
     prefix: String,
     region: String,
     keys: PathBuf,
+    /// It has refused a name that was taken. That is tried only once, because each request is billed.
+    is_conditional: bool,
     /// Removed behind the next question, on its connection.
     stale: Vec<String>,
 }
@@ -32,65 +36,75 @@ enum Request<'a> {
     List,
 }
 
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    body: String,
-}
-
 impl Bucket {
     pub(super) fn new(server: &str, bucket: &str, prefix: &str, region: Option<&str>, directory: &Path) -> Bucket {
-        let (curl, region) = (Curl::new(std::env::vars_os()), region.unwrap_or_else(|| region_of(server)).to_owned());
-        let (url, keys) = (format!("{server}/{bucket}"), directory.join(KEYS));
-        Bucket { curl, url, prefix: prefix.to_owned(), region, keys, stale: Vec::new() }
+        Bucket {
+            curl: Curl::new(std::env::vars_os()),
+            server: server.to_owned(),
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            region: region.unwrap_or_else(|| region_of(server)).to_owned(),
+            keys: directory.join(KEYS),
+            is_conditional: false,
+            stale: Vec::new(),
+        }
     }
 
-    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, String> {
-        let row =
-            if let Verb::Create { copy: Some(copy), .. } = verb { format!("right.{copy}.") } else { String::new() };
-        let (mut names, ours) = match verb {
-            Verb::Look { name, .. } => {
-                let name = &format!("try.{name}");
-                let claim = Request::Create { name, inside: "" };
-                let [first, second, removed, list] =
-                    self.send([claim, claim, Request::Remove(name), Request::List]).await?;
-                first.created()?;
-                if second.created()? {
-                    return Err(TWICE.to_owned());
-                }
-                removed.body()?;
-                (self.names(&list.body()?)?, None)
-            }
+    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+        let row = verb.prefix();
+        let (mut names, created, read_back) = match verb {
+            Verb::Look { name, word, .. } => (self.look(name, word).await?, false, None),
             Verb::Create { name, word, text, .. } => {
                 let (name, inside) = (format!("{row}{name}"), format!("{word} {text}\n"));
-                let [claimed, list] =
-                    self.send([Request::Create { name: &name, inside: &inside }, Request::List]).await?;
-                let ours = claimed.created()?.then_some((name, inside));
-                (self.names(&list.body()?)?, ours)
+                let requests = [Request::Create { name: &name, inside: &inside }, Request::List, Request::Read(&name)];
+                let [claimed, list, read] = self.send(requests).await?;
+                let created = is_created(claimed)?;
+                (self.names(&body(list)?)?, created, body(read).ok().map(|inside| (name, inside)))
             }
         };
-        let mut mark = names.iter().find_map(|name| name.strip_prefix("mark.")).map(str::to_owned);
-        if let (None, Verb::Look { word, .. }) = (&mark, verb) {
-            let [marked] = self.send([Request::Create { name: &format!("mark.{word}"), inside: "" }]).await?;
-            mark = marked.created()?.then(|| word.clone());
-        }
+        let mark = names.iter().find_map(|name| name.strip_prefix("mark.")).unwrap_or_default().to_owned();
         names.retain(|name| name.strip_prefix(&row).is_some_and(is_digits));
         let newest = names.last().cloned().unwrap_or_default();
-        let inside = match ours {
+        let inside = match read_back {
             Some((name, inside)) if name == newest => inside,
             _ if newest.is_empty() => String::new(),
-            _ => self.send([Request::Read(&newest)]).await.and_then(|[read]| read.body())?,
+            _ => self.send([Request::Read(&newest)]).await.and_then(|[read]| body(read))?,
         };
         names.truncate(names.len().saturating_sub(KEPT).min(KEPT));
-        self.stale = names;
+        self.stale.extend(names);
         let newest = newest.strip_prefix(&row).unwrap_or_default().to_owned();
-        Ok(Listing { mark: mark.unwrap_or_default(), newest, inside })
+        Ok(Listing { mark, newest, inside, created })
+    }
+
+    /// All names, with a mark among them.
+    async fn look(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
+        if !self.is_conditional {
+            let name = &format!("try.{trial}");
+            let claim = Request::Create { name, inside: "" };
+            let [first, second, removed] = self.send([claim, claim, Request::Remove(name)]).await?;
+            is_created(first)?;
+            if is_created(second)? {
+                return Err(StoreError::NotAtomic);
+            }
+            body(removed)?;
+            self.is_conditional = true;
+        }
+        let [list] = self.send([Request::List]).await?;
+        let names = self.names(&body(list)?)?;
+        if names.iter().any(|name| name.starts_with("mark.")) {
+            return Ok(names);
+        }
+        // The peer may have marked it at the same moment, and the first mark of the listing counts.
+        let [marked, list] =
+            self.send([Request::Create { name: &format!("mark.{word}"), inside: "" }, Request::List]).await?;
+        is_created(marked)?;
+        self.names(&body(list)?)
     }
 
     /// The names of a listing, sorted.
-    fn names(&self, list: &str) -> Result<Vec<String>, String> {
+    fn names(&self, list: &str) -> Result<Vec<String>, StoreError> {
         if tags(list, "IsTruncated").next() != Some("false") {
-            return Err("its listing is not whole: name a folder that holds nothing else".to_owned());
+            return Err("its listing is not whole: name a folder that holds nothing else".to_owned().into());
         }
         let mut names: Vec<String> =
             tags(list, "Key").filter_map(|key| Some(key.strip_prefix(&self.prefix)?.into())).collect();
@@ -99,77 +113,54 @@ impl Bucket {
     }
 
     /// One after the other, by one process.
-    async fn send<const N: usize>(&mut self, requests: [Request<'_>; N]) -> Result<[Answer; N], String> {
-        let text = std::fs::read(&self.keys)
-            .map_err(|error| format!("{}: {error}: systole witness setup", self.keys.display()))?;
-        let user = credentials(&text)
-            .ok_or_else(|| format!("{} has no two keys: systole witness setup", self.keys.display()))?;
+    async fn send<const N: usize>(&mut self, requests: [Request<'_>; N]) -> Result<[Response; N], StoreError> {
+        let unusable = |why: String| StoreError::Credentials(format!("{}{why}", self.keys.display()));
+        let text = std::fs::read(&self.keys).map_err(|error| unusable(format!(": {error}")))?;
+        let keys = credentials(&text).ok_or_else(|| unusable(" has no two keys".to_owned()))?;
+        let signer = Signer::new(&keys, &self.region, wall_ms() / 1000);
         let stale = std::mem::take(&mut self.stale);
         let all = requests.into_iter().chain(stale.iter().map(|name| Request::Remove(name)));
-        let options: Vec<String> = all.map(|request| self.options(request, &user)).collect();
-        let ended = self.curl.run(&format!("fail-early\n{}", options.join("next\n")), ANSWERS_MAX).await?;
-        let answers = answers(&String::from_utf8_lossy(&ended.stdout)).take(N).collect::<Vec<_>>();
-        answers
-            .try_into()
-            .map_err(|_| String::from_utf8_lossy(&ended.stderr).lines().next().unwrap_or("curl was killed").into())
+        let options: Vec<String> = all.map(|request| self.options(request, &signer)).collect();
+        Ok(self.curl.requests(&options, ANSWERS_MAX).await.map_err(|error| error.to_string())?)
     }
 
-    fn options(&self, request: Request<'_>, user: &str) -> String {
-        let of = |name| format!("{}/{}{name}", self.url, self.prefix);
-        let (method, url, body) = match request {
-            Request::Create { name, inside } => ("PUT", of(name), Some(inside)),
-            Request::Read(name) => ("GET", of(name), None),
-            Request::Remove(name) => ("DELETE", of(name), None),
-            // Older versions of curl sign a query as it stands, so it must be sorted and encoded.
-            Request::List => (
-                "GET",
-                format!("{}?delimiter=%2F&list-type=2&prefix={}", self.url, self.prefix.replace('/', "%2F")),
-                None,
-            ),
+    fn options(&self, request: Request<'_>, signer: &Signer) -> String {
+        let object = |name| (format!("/{}/{}{name}", self.bucket, self.prefix), String::new());
+        let (method, (path, query), body) = match request {
+            Request::Create { name, inside } => ("PUT", object(name), Some(inside)),
+            Request::Read(name) => ("GET", object(name), None),
+            Request::Remove(name) => ("DELETE", object(name), None),
+            Request::List => {
+                let query = format!("delimiter=%2F&list-type=2&prefix={}", self.prefix.replace('/', "%2F"));
+                ("GET", (format!("/{}", self.bucket), query), None)
+            }
         };
-        let digest: String =
-            Sha256::digest(body.unwrap_or_default()).iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut lines = vec![
-            option("url", &url),
-            option("request", method),
-            option("user", user),
-            option("aws-sigv4", &format!("aws:amz:{}:s3", self.region)),
-            option("header", &format!("x-amz-content-sha256: {digest}")),
-            option("write-out", &format!("{END}%{{http_code}}\n")),
-            "globoff\nsilent\nshow-error\n".to_owned(),
-        ];
+        let host = self.server.split_once("://").map_or(&*self.server, |(_, host)| host);
+        let mut headers =
+            signer.headers(&Target { method, host, path: &path, query: &query }, body.unwrap_or_default());
+        let url = format!("{}{path}{}{query}", self.server, if query.is_empty() { "" } else { "?" });
+        let mut options = option("url", &url) + &option("request", method);
         if let Some(body) = body {
-            lines.extend(["If-None-Match: *", "Content-Type: text/plain"].map(|header| option("header", header)));
-            lines.push(option("data-raw", body));
+            headers.extend(["If-None-Match: *", "Content-Type: text/plain"].map(str::to_owned));
+            options += &option("data-raw", body);
         }
-        lines.concat()
+        options.extend(headers.iter().map(|header| option("header", header)));
+        options
     }
 }
 
-impl Answer {
-    /// False if the name is taken, or is being taken at this moment.
-    fn created(self) -> Result<bool, String> {
-        if matches!(self.status, 409 | 412) { Ok(false) } else { self.body().map(|_| true) }
-    }
-
-    fn body(self) -> Result<String, String> {
-        let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&self.body, name).next()).collect();
-        match self.status {
-            200..300 => Ok(self.body),
-            status if said.is_empty() => Err(format!("it answers {status}")),
-            status => Err(format!("it answers {status} ({})", said.join(": "))),
-        }
-    }
+/// False if the name is taken, or is being taken at this moment.
+fn is_created(response: Response) -> Result<bool, StoreError> {
+    if matches!(response.status, 409 | 412) { Ok(false) } else { body(response).map(|_| true) }
 }
 
-/// They end at the first request that was not answered.
-fn answers(mut output: &str) -> impl Iterator<Item = Answer> {
-    std::iter::from_fn(move || {
-        let (body, rest) = output.split_once(END)?;
-        let (status, rest) = rest.split_once('\n')?;
-        output = rest;
-        Some(Answer { status: status.parse().ok().filter(|status| *status > 0)?, body: body.to_owned() })
-    })
+fn body(response: Response) -> Result<String, StoreError> {
+    let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
+    match response.status {
+        200..300 => Ok(response.body),
+        status if said.is_empty() => Err(format!("it answers {status}").into()),
+        status => Err(format!("it answers {status} ({})", said.join(": ")).into()),
+    }
 }
 
 fn tags<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {

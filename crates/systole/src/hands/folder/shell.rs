@@ -1,9 +1,10 @@
 //! A folder behind a shell, on this machine or at the other end of SSH. So a mount that hangs hangs that shell, never hands.
 //! The shell stays between questions, because a login takes longer than a lease leaves. Not here: what its answers mean.
 
-use super::{KEPT, Listing, TWICE, Verb, is_digits};
+use super::{ALONE, KEPT, Listing, StoreError, Verb, digits, is_digits};
 use crate::hands::agent::environment::PATH;
 use crate::protocol::lines;
+use crate::text::clean;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -15,24 +16,36 @@ use tokio::time::{Instant, sleep_until};
 
 /// Between two starts of a shell.
 const PAUSE: Duration = Duration::from_secs(1);
+/// A script of an earlier version is started again this often, to notice that `witness setup` has replaced it.
+const RENEW_OLD: Duration = Duration::from_secs(60);
+/// For an account that ends the connection instead of running the script.
+pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory; if it allows only SFTP, mount it with sshfs and use `dir:`";
 const LINE_MAX: usize = 4096;
-/// The first line of the script. A login may print anything before it.
+/// The line with which the script says that it runs. A login may print anything before it.
 const READY: &str = "ready";
+/// The line before that names the directory. The script of earlier versions has none.
+const DIRECTORY: &str = "systole-directory ";
 
-/// Plain POSIX, as a router has it. It has no `'` and no `!`, so that any login shell passes it on. It touches only names of
-/// twelve digits in that folder, whatever it is sent. Each answer is its errors, `= MARK NEWEST INSIDE`, and a full stop.
+/// Plain POSIX, as a router has it. It has no `'` and no `!`, so that any login shell passes it on, and no `"`, which Dropbear
+/// cannot read in a forced command. It touches only names of twelve digits in that folder, whatever it is sent, and expands no
+/// pattern in what it is sent or reads. Each answer is its errors, `= MARK NEWEST INSIDE`, and a full stop.
+///
+/// A refused creation is followed by a write, because only that makes sshfs forget its cached listing. A write grant is synced
+/// before it is answered; the `sync` of BusyBox may take no arguments.
 fn script(path: &str, make: bool) -> String {
     let make = if make { format!("mkdir -p {path} && ") } else { String::new() };
     format!(
-        "exec 2>&1; export LC_ALL=C; d=[0-9][0-9][0-9]; d=$d$d$d$d; echo {READY}; \
-         while read -r verb n word text; do case $n.$word in $d.$d) ({make}cd {path} || exit; \
+        "exec 2>&1; export LC_ALL=C; d=[0-9][0-9][0-9]; d=$d$d$d$d; echo {DIRECTORY}{path}; echo {READY}; \
+         while read -r verb n word text; do case $n.$word in $d.$d) ({make}cd {path} || exit; set -f; \
          row=; case $verb in right.$d) row=$verb.; verb=create;; esac; \
-         if test \"$verb\" = create; then n=$row$n; \
-         if e=$(mkdir $n 2>&1); then echo \"$word $text\" >$n/by; else test -d $n || echo \"$e\"; fi; else \
-         rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo twice; echo $word >try.$n/by; rm -rf try.$n; \
-         set -- mark.$d; test -d $1 || mkdir mark.$word; fi; \
-         set -- mark.$d; mark=$1; set -- $row$d; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
-         shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo \"= $mark ${{1#$row}} $text\");; esac; echo .; done"
+         case $verb in create) n=$row$n; \
+         if e=$(mkdir $n 2>&1); then echo $word $text >$n/by; \
+         elif test -d $n; then mkdir try.$word 2>/dev/null && rmdir try.$word; else echo $e; fi; \
+         case $text in *{ALONE}) sync $n/by $n . 2>/dev/null || sync;; esac;; \
+         *) rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo twice; echo $word >try.$n/by; rm -rf try.$n; \
+         set +f; set -- mark.$d; test -d $1 || mkdir mark.$word;; esac; \
+         set +f; set -- mark.$d; mark=$1; set -- $row$d; set -f; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
+         shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo = $mark ${{1#$row}} $text);; esac; echo .; done"
     )
 }
 
@@ -61,6 +74,24 @@ impl Ssh {
         format!("sh -c '{}'", script(path, true))
     }
 
+    /// The error for the last line that ssh, or the login, has printed before the connection ended.
+    fn explain(&self, last_line: &str) -> StoreError {
+        let host = self.login.rsplit('@').next().unwrap_or_default();
+        let host = self.port.map_or_else(|| host.to_owned(), |port| format!("'[{host}]:{port}'"));
+        if last_line.contains("Permission denied (") {
+            StoreError::Credentials(clean(last_line.trim_end_matches('.'), 200))
+        } else if last_line.starts_with("Host key verification failed") {
+            let hosts = self.hosts.display();
+            format!(
+                "its host key is not the one in {hosts}. If that is expected: ssh-keygen -f {hosts} -R {host}, then: systole \
+                 witness setup"
+            )
+            .into()
+        } else {
+            last_line.to_owned().into()
+        }
+    }
+
     /// The words of `ssh` up to the command.
     pub fn words(&self, options: &[&str]) -> Vec<String> {
         let hosts = format!("UserKnownHostsFile=\"{}\"", self.hosts.display());
@@ -79,6 +110,8 @@ pub struct Shell {
     /// It has got one, and has not answered.
     busy: Option<Process>,
     next_start: Instant,
+    /// When the script that runs was started, if it is one of an earlier version.
+    old_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -90,15 +123,36 @@ struct Process {
 impl Shell {
     /// The folder is not made: where its mount is missing, that would be one on the disk below.
     pub(super) fn here(path: &str) -> Shell {
-        Shell { ssh: None, path: path.to_owned(), idle: None, busy: None, next_start: Instant::now() }
+        Shell { ssh: None, path: path.to_owned(), idle: None, busy: None, next_start: Instant::now(), old_since: None }
     }
 
     pub(super) fn over(ssh: Ssh, path: &str) -> Shell {
         Shell { ssh: Some(ssh), ..Shell::here(path) }
     }
 
+    pub(super) fn has_old_script(&self) -> bool {
+        self.old_since.is_some()
+    }
+
     /// May be dropped at any await. The next question then kills the process, and waits until all of it is gone.
-    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, String> {
+    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+        match verb {
+            Verb::Look { row, name, word } => {
+                self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
+                let top = self.put(&format!("look {name} {word}\n")).await?;
+                // The script lists another row only after a creation, and number 0 stands for none.
+                let Some(row) = row else { return Ok(top) };
+                self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
+            }
+            Verb::Create { row, name, word, text } => {
+                let verb = row.as_ref().map_or_else(|| "create".to_owned(), |row| format!("right.{row}"));
+                let listing = self.put(&format!("{verb} {name} {word} {text}\n")).await?;
+                Ok(Listing { created: listing.words().first() == Some(&word.as_str()), ..listing })
+            }
+        }
+    }
+
+    async fn put(&mut self, question: &str) -> Result<Listing, StoreError> {
         if let Some(hung) = &mut self.busy {
             hung.kill();
             let _ = tokio::io::copy(&mut hung.output, &mut tokio::io::sink()).await;
@@ -108,26 +162,46 @@ impl Shell {
         let idle = self.idle.take().and_then(|mut idle| matches!(idle.child.try_wait(), Ok(None)).then_some(idle));
         let process = match idle {
             Some(idle) => self.busy.insert(idle),
-            None => {
-                sleep_until(self.next_start).await;
-                self.next_start = Instant::now() + PAUSE;
-                let started = self.start()?;
-                let process = self.busy.insert(started);
-                while process.line().await? != READY {}
-                process
-            }
+            None => self.log_in().await?,
         };
-        let answer = process.ask(verb).await?;
+        let answer = process.ask(question).await?;
         self.idle = self.busy.take();
         answer
     }
 
-    fn start(&self) -> Result<Process, String> {
+    async fn log_in(&mut self) -> Result<&mut Process, StoreError> {
+        sleep_until(self.next_start).await;
+        self.next_start = Instant::now() + PAUSE;
+        let started = self.start()?;
+        let (process, mut before) = (self.busy.insert(started), String::new());
+        loop {
+            match (process.line().await, &self.ssh) {
+                (Ok(line), _) if line == READY => break,
+                (Ok(line), _) => before = line,
+                (Err(Ended::Silently), Some(_)) if !before.is_empty() => {
+                    return Err(format!("{before} ({NEEDS_SHELL})").into());
+                }
+                (Err(Ended::Silently), Some(_)) => return Err(format!("{} ({NEEDS_SHELL})", Ended::Silently).into()),
+                (Err(ended), Some(ssh)) => return Err(ssh.explain(&ended.to_string())),
+                (Err(ended), None) => return Err(ended.into()),
+            }
+        }
+        let directory = before.strip_prefix(DIRECTORY);
+        self.old_since = directory.is_none().then(Instant::now);
+        match directory.filter(|directory| *directory != self.path) {
+            Some(other) => {
+                Err(StoreError::Credentials(format!("the key is restricted to the directory {}", clean(other, 200))))
+            }
+            None => Ok(process),
+        }
+    }
+
+    fn start(&self) -> Result<Process, StoreError> {
         let mut command = Command::new(if self.ssh.is_some() { "ssh" } else { "sh" });
         match &self.ssh {
             None => command.args(["-c", &script(&self.path, false)]),
             Some(ssh) if !ssh.key.exists() => {
-                return Err(format!("{} is missing: systole witness setup", ssh.key.display()));
+                return Err(StoreError::Credentials(format!("{} is missing", ssh.key.display())));
             }
             Some(ssh) => {
                 let options = ["BatchMode=yes", "IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "LogLevel=ERROR"];
@@ -144,19 +218,30 @@ impl Shell {
             ErrorKind::NotFound => "it is reached by ssh, which is not here: apt-get install openssh-client".to_owned(),
             _ => format!("no process for it: {error}"),
         })?;
-        let output = BufReader::new(child.stdout.take().ok_or("no pipe from its process")?);
+        let output = BufReader::new(child.stdout.take().ok_or_else(|| "no pipe from its process".to_owned())?);
         Ok(Process { child, output })
+    }
+}
+
+/// The end of the shell or of ssh.
+#[derive(Debug, thiserror::Error)]
+enum Ended {
+    #[error("the connection was closed")]
+    Silently,
+    /// With the last line of its errors.
+    #[error("{0}")]
+    Saying(String),
+}
+
+impl From<Ended> for StoreError {
+    fn from(ended: Ended) -> StoreError {
+        ended.to_string().into()
     }
 }
 
 impl Process {
     /// The outer error is one of the process, the inner one of the folder.
-    async fn ask(&mut self, verb: &Verb) -> Result<Result<Listing, String>, String> {
-        let question = match verb {
-            Verb::Look { name, word } => format!("look {name} {word}\n"),
-            Verb::Create { copy: None, name, word, text } => format!("create {name} {word} {text}\n"),
-            Verb::Create { copy: Some(copy), name, word, text } => format!("right.{copy} {name} {word} {text}\n"),
-        };
+    async fn ask(&mut self, question: &str) -> Result<Result<Listing, StoreError>, Ended> {
         if let Some(input) = &mut self.child.stdin {
             // If it has ended, its last words say why.
             let _ = input.write_all(question.as_bytes()).await;
@@ -170,15 +255,16 @@ impl Process {
         }
     }
 
-    async fn line(&mut self) -> Result<String, String> {
-        if let Some(line) = lines::next(&mut self.output, &mut Vec::new(), LINE_MAX).await.map_err(|e| e.to_string())? {
+    async fn line(&mut self) -> Result<String, Ended> {
+        let line = lines::next(&mut self.output, &mut Vec::new(), LINE_MAX).await;
+        if let Some(line) = line.map_err(|error| Ended::Saying(error.to_string()))? {
             return Ok(String::from_utf8_lossy(&line).trim_end().to_owned());
         }
         let mut said = String::new();
         if let Some(errors) = self.child.stderr.take() {
             let _ = errors.take(LINE_MAX as u64).read_to_string(&mut said).await;
         }
-        Err(said.lines().next_back().unwrap_or("the connection was closed").to_owned())
+        Err(said.lines().next_back().map_or(Ended::Silently, |line| Ended::Saying(line.to_owned())))
     }
 
     /// Its group, because a child of the shell is what hangs.
@@ -195,15 +281,15 @@ impl Drop for Process {
 }
 
 /// Reads the first line of an answer.
-fn listing(line: &str) -> Result<Listing, String> {
-    let Some(found) = line.strip_prefix("= ") else {
-        return Err(
-            if line == "twice" { TWICE } else { line.trim_start_matches("sh: ").trim_start_matches("1: ") }.to_owned()
-        );
+fn listing(line: &str) -> Result<Listing, StoreError> {
+    let found = match line.strip_prefix("= ") {
+        Some(found) => found,
+        None if line == "twice" => return Err(StoreError::NotAtomic),
+        None => return Err(line.trim_start_matches("sh: ").trim_start_matches("1: ").to_owned().into()),
     };
     let mut words = found.splitn(3, ' ');
     // A pattern that matches nothing stands there as it is.
     let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
     let (mark, newest) = (name("mark.").unwrap_or_default(), name("").unwrap_or_default());
-    Ok(Listing { mark, newest, inside: words.next().unwrap_or_default().to_owned() })
+    Ok(Listing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
 }

@@ -8,7 +8,12 @@ use crate::hands::testing::{hanging_disk, in_private_network, in_private_network
 use systole_config::Folder as Place;
 
 fn both(place: &Place, directory: &Path) -> [Folder; 2] {
-    ["alpha", "beta"].map(|name| Folder::new(place, directory, &NodeName::new(name).unwrap(), "test"))
+    pair(["alpha", "beta"], place, directory)
+}
+
+fn pair(names: [&str; 2], place: &Place, directory: &Path) -> [Folder; 2] {
+    let nodes = names.map(|name| NodeName::new(name).unwrap());
+    nodes.each_ref().map(|me| Folder::new(place, directory, me, &nodes, "test"))
 }
 
 fn mounted(path: &Path) -> [Folder; 2] {
@@ -37,16 +42,16 @@ async fn each_number_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
 }
 
 async fn each_right_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
-    let (before, nodes) = (alpha.ask(None).await.unwrap(), [beta.me.clone(), alpha.me.clone()]);
+    let before = alpha.ask(None).await.unwrap();
     let line = |number, seat| Ok((before.0.mark, Line { number, right: Right::Of(Seat(seat)) }));
-    assert_eq!(beta.ask_right(GroupId(7), 3, &nodes).await, line(3, 1));
-    assert_eq!(alpha.ask_right(GroupId(7), 3, &nodes).await, line(3, 1));
-    assert_eq!(beta.ask_right(GroupId(7), 3, &nodes).await, line(3, 1), "an answer that was lost is given again");
-    assert_eq!(alpha.ask_right(GroupId(8), 1, &nodes).await, line(1, 0), "another copy has another row");
+    assert_eq!(beta.ask_right(GroupId(7), 3).await, line(3, 1));
+    assert_eq!(alpha.ask_right(GroupId(7), 3).await, line(3, 1));
+    assert_eq!(beta.ask_right(GroupId(7), 3).await, line(3, 1), "an answer that was lost is given again");
+    assert_eq!(alpha.ask_right(GroupId(8), 1).await, line(1, 0), "another copy has another row");
     for number in 4..14 {
-        assert_eq!(alpha.ask_right(GroupId(7), number, &nodes).await, line(number, 0));
+        assert_eq!(alpha.ask_right(GroupId(7), number).await, line(number, 0));
     }
-    assert_eq!(beta.ask_right(GroupId(7), 4, &nodes).await, line(13, 0), "a number that was removed wins nothing");
+    assert_eq!(beta.ask_right(GroupId(7), 4).await, line(13, 0), "a number that was removed wins nothing");
     assert_eq!(alpha.ask(None).await, Ok(before), "the row of the lease is not touched");
 }
 
@@ -56,8 +61,7 @@ async fn a_mounted_folder_gives_each_right_away_once() {
     let mut nodes = mounted(place.path());
     each_right_is_given_away_once(&mut nodes).await;
     std::fs::create_dir(place.path().join("right.000000000007.000000000020")).unwrap();
-    let names = [nodes[0].me.clone()];
-    assert!(nodes[0].ask_right(GroupId(7), 20, &names).await.is_err(), "a number without a name is nobody's");
+    assert!(nodes[0].ask_right(GroupId(7), 20).await.is_err(), "a number without a name is nobody's");
 }
 
 #[tokio::test]
@@ -65,12 +69,19 @@ async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
     let place = tempfile::tempdir().unwrap();
     let mut nodes = mounted(place.path());
     each_number_is_given_away_once(&mut nodes).await;
-    assert_eq!(std::fs::read_dir(&place).unwrap().count(), KEPT + 1);
+    assert_eq!(
+        std::fs::read_dir(&place).unwrap().count(),
+        KEPT + 5,
+        "with the mark, two names for the owners, and one for the challenges of each node"
+    );
     std::fs::create_dir(place.path().join(digits(20))).unwrap();
     let (newest, made) = nodes[0].ask(None).await.unwrap();
     assert_eq!((newest.number, made), (20, Made::Against), "one that is still empty may be the other node's");
     std::fs::remove_dir_all(&place).unwrap();
-    assert!(nodes[0].ask(None).await.unwrap_err().contains("cd"), "it is not made where its mount is missing");
+    assert!(
+        nodes[0].ask(None).await.unwrap_err().to_string().contains("cd"),
+        "it is not made where its mount is missing"
+    );
     std::fs::create_dir(&place).unwrap();
     assert_ne!(nodes[0].ask(None).await.unwrap().0.mark, newest.mark, "an emptied folder is another one");
 }
@@ -80,8 +91,8 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
     in_private_network(|| async {
         let place = tempfile::tempdir().unwrap();
         let [mut alpha, _] = mounted(place.path());
-        rustix::mount::mount("full", place.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=4k").unwrap();
-        std::fs::write(place.path().join("film"), [0; 4096]).unwrap();
+        rustix::mount::mount("full", place.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=64k").unwrap();
+        std::fs::write(place.path().join("film"), vec![0; 64 * 1024]).unwrap();
         assert!(alpha.ask(None).await.is_err());
         std::fs::remove_file(place.path().join("film")).unwrap();
         let before = alpha.ask(None).await.unwrap();
@@ -118,7 +129,7 @@ fn an_object_store_gives_each_number_away_once() {
             region: None,
         };
         let mut nodes = both(&place, directory.path());
-        let mut why = async || nodes[0].ask(None).await.unwrap_err();
+        let mut why = async || nodes[0].ask(None).await.unwrap_err().to_string();
         assert!(why().await.ends_with("systole witness setup"));
         std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
         assert!(why().await.contains("Failed to connect"));
@@ -160,7 +171,7 @@ async fn a_store_that_says_yes_twice_is_refused() {
     std::fs::write(directory.path().join(KEYS), "key:secret").unwrap();
     let [mut alpha, _] =
         both(&Place::S3 { server, bucket: "shop".into(), prefix: String::new(), region: None }, directory.path());
-    assert_eq!(alpha.ask(None).await, Err(TWICE.to_owned()));
+    assert_eq!(alpha.ask(None).await, Err(StoreError::NotAtomic));
 }
 
 #[test]
@@ -175,4 +186,30 @@ fn keys_and_regions_are_read_as_people_have_them() {
     let servers =
         ["https://s3.eu-west-3.amazonaws.com", "https://fsn1.your-objectstorage.com", "https://s3.amazonaws.com"];
     assert_eq!(servers.map(region_of), ["eu-west-3", "fsn1", "us-east-1"]);
+}
+
+#[tokio::test]
+async fn two_clusters_in_one_directory_do_not_see_each_others_numbers() {
+    let place = tempfile::tempdir().unwrap();
+    let store = Place::Dir { path: place.path().display().to_string() };
+    let [mut shop, _] = mounted(place.path());
+    assert_eq!(create(&mut shop, 5, true).await, (5, Made::AsAsked));
+    each_number_is_given_away_once(&mut pair(["mail1", "mail2"], &store, place.path())).await;
+    let [_, mut replacement] = pair(["alpha", "gamma"], &store, place.path());
+    assert_eq!(replacement.ask(None).await.unwrap().0, shop.ask(None).await.unwrap().0);
+    assert_eq!(shop.ask(None).await.unwrap().0.number, 5);
+}
+
+#[tokio::test]
+async fn the_challenge_passes_in_one_directory_and_fails_in_a_copy_of_it() {
+    use systole_core::ChallengeResult::{Failed, Posted, Verified};
+    let (place, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let [mut alpha, mut beta] = mounted(place.path());
+    alpha.race(&mut beta).await.unwrap();
+    let copied = std::process::Command::new("cp").arg("-aT").args([place.path(), copy.path()]).status();
+    assert!(copied.unwrap().success());
+    let [_, mut elsewhere] = mounted(copy.path());
+    let Posted(challenge) = alpha.challenge(ChallengeStep::Post).await else { unreachable!() };
+    assert_eq!(beta.challenge(ChallengeStep::Verify(challenge)).await, Verified);
+    assert_eq!(elsewhere.challenge(ChallengeStep::Verify(challenge)).await, Failed(StoreFault::NotShared));
 }

@@ -46,7 +46,7 @@ pub(super) fn recent() -> Result<Arc<Snapshot>, String> {
 }
 
 /// An address was added or removed, so the shared snapshot is out of date.
-pub(super) fn changed() {
+pub fn changed() {
     CACHE.take();
 }
 

@@ -139,6 +139,15 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
     Event::Rule { why, .. } =>
         log Warn "No third voice counts: {why}."
         tell Trouble "no third voice counts: {why}";
+    StoreRolledBack { from, to } =>
+        log Warn "The witness has lost writes: its newest number went from {from} back to {to}. It is being repaired."
+        tell Trouble "the witness has lost writes, as after a restore from a backup; it is being repaired";
+    Event::Safeguard { check } if check.is_healthy(), subject = &check.subject =>
+        log Info "Failover is ready again: {subject} works."
+        tell Detail "{subject} works again";
+    Event::Safeguard { check }, subject = &check.subject, why = check.reason.as_deref().unwrap_or_default() =>
+        log Warn "Failover is at risk, because {subject} does not count: {why}."
+        tell Trouble "{subject} does not count: {why}";
     StandsBack { over: false } =>
         log Warn "No other voice answers: the addresses are off until one does, and the services run on."
         tell Detail "no other voice answers {me}, so its addresses are off";

@@ -3,7 +3,7 @@
 
 use super::compose::Notice;
 use super::payload::{Payload, payload};
-use crate::hands::curl::{Curl, option};
+use crate::hands::curl::{Curl, Response, option};
 use serde_json::Value;
 use systole_config::{Hook, HookFormat};
 
@@ -18,10 +18,10 @@ impl Curl {
     pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), String> {
         let Payload { url, headers, body } = payload(hook, notice);
         let headers: String = headers.iter().map(|header| option("header", header)).collect();
-        let (status, answer) = self.call(&url, &(headers + &option("data-raw", &body))).await?;
-        let (code, moved) = status.split_once(' ').unwrap_or((&status, ""));
-        match (Hook::parse(moved), reason(hook, &answer)) {
-            _ if code.starts_with('2') => Ok(()),
+        let Response { status: code, redirect, body } =
+            self.call(&url, &(headers + &option("data-raw", &body))).await?;
+        match (Hook::parse(&redirect), reason(hook, &body)) {
+            _ if (200..300).contains(&code) => Ok(()),
             (Some(new), _) => Err(format!(
                 "it answers {code}, as it has moved to {new}: write its new address into ha.cf (#@ notify)"
             )),
@@ -38,16 +38,9 @@ impl Curl {
         self.call(&format!("{hook}/"), "head\n").await.map(drop)
     }
 
-    /// Gives the status with the target of a redirect, and the beginning of the answer.
-    async fn call(&self, url: &str, more: &str) -> Result<(String, String), String> {
-        let usual = "globoff\nsilent\nshow-error\nmax-time = 20\nproto = \"=http,https\"\n\
-                     write-out = \"%{stderr}%{http_code} %{redirect_url}\"\n";
-        let ended = self.run(&(option("url", url) + more + usual), ANSWER).await?;
-        let said = String::from_utf8_lossy(&ended.stderr);
-        if !ended.status.success() {
-            return Err(said.lines().next().unwrap_or("curl was killed").replace(url, "it"));
-        }
-        Ok((said.lines().last().unwrap_or_default().to_owned(), String::from_utf8_lossy(&ended.stdout).into_owned()))
+    async fn call(&self, url: &str, more: &str) -> Result<Response, String> {
+        let options = option("url", url) + more + "max-time = 20\n";
+        self.request(&options, ANSWER).await.map_err(|error| error.to_string().replace(url, "it"))
     }
 }
 

@@ -19,6 +19,7 @@ impl Heart {
                 self.hands.say(&ToHands::Pulse { node, links, addresses });
             }
             Question::Folder { create } => self.hands.say(&ToHands::Folder { create }),
+            Question::Challenge { step } => self.hands.say(&ToHands::Challenge { step }),
             Question::Right { copy, number } => self.hands.say(&ToHands::Right { copy, number }),
             Question::Fence { node, shoot } => self.hands.say(&ToHands::Fence { node, shoot }),
             Question::LookOutside { interfaces } => self.look_outside(interfaces),

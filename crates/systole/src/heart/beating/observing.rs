@@ -3,7 +3,9 @@
 
 use super::Heart;
 use crate::bridge::ToHands;
-use systole_core::{Answer, AskId, Input, LinkName};
+use crate::machine::draw_life;
+use systole_core::{Answer, AskId, Event, Input, LinkName};
+use systole_sys::wait;
 use systole_wire::Heard;
 
 /// Periods go to hands at most this often: a thousand groups may change one after the other.
@@ -24,6 +26,20 @@ impl Heart {
             status.groups.iter_mut().for_each(|group| group.name = self.labels.get(&group.key).cloned());
         }
         self.hands.say(&ToHands::Answer { id, answer });
+    }
+
+    pub(super) fn report_event(&mut self, event: Event) {
+        // The process may have been restored from a memory snapshot, and must not go on with nonces that it has used before.
+        if matches!(event, Event::GenerationRaised { .. }) {
+            self.session.begin_life(draw_life());
+        }
+        self.hands.say(&ToHands::Tell { at_ms: wait::wall_ms(), event });
+    }
+
+    pub(super) fn report_quorum(&mut self) {
+        if let Some(event) = self.observer.changed_quorum(&self.core) {
+            self.report_event(event);
+        }
     }
 
     /// Has hands keep the periods that changed. Before it is ready it has not read those of the previous daemon.

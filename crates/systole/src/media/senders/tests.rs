@@ -15,7 +15,8 @@ fn ip(last: u8) -> IpAddr {
 }
 
 fn senders(others: &[&str]) -> Senders {
-    let sender = |n: &&str| Sender { node: name(n), addresses: BTreeSet::new(), passed_ns: [None; 2] };
+    let sender =
+        |n: &&str| Sender { node: name(n), addresses: BTreeSet::new(), newest: BTreeMap::new(), passed_ns: [None; 2] };
     Senders { others: others.iter().map(sender).collect(), pause_ns: PAUSE }
 }
 
@@ -63,4 +64,28 @@ fn no_more_addresses_are_kept_than_a_node_has() {
     let mut senders = senders(&["beta"]);
     (0..100).for_each(|last| senders.learn(&name("beta"), ip(last)));
     assert_eq!(senders.others[0].addresses.len(), ADDRESSES_MAX);
+}
+
+#[test]
+fn a_replayed_frame_teaches_no_address() {
+    let frame = |sequence| Message {
+        from: name("beta"),
+        uuid: None,
+        to: None,
+        to_uuid: None,
+        generation: Some(Generation(7)),
+        sequence: Some(Sequence(sequence)),
+        body: systole_core::Body::Status {
+            state: systole_core::NodeState::Active,
+            deadtime_ms: None,
+            flow_control: true,
+            beat: None,
+        },
+    };
+    let mut senders = senders(&["beta"]);
+    senders.heard(0, &frame(5), ip(2));
+    senders.heard(0, &frame(4), ip(66));
+    senders.heard(0, &frame(5), ip(66));
+    senders.heard(1, &frame(5), ip(3));
+    assert_eq!(senders.of(None), [ip(2), ip(3)]);
 }

@@ -7,17 +7,24 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 use systole_lab::{Process, require_program, skip};
 
-/// An sshd with the user ha, who lets root of both nodes in as a person would be let in.
-pub(super) fn nas(pair: &Pair, pi: &Member) -> Process {
-    ["sshd", "ssh", "ssh-keygen"].into_iter().for_each(require_program);
-    write(&pi.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
+/// The user ha, who lets root of both nodes in as a person would be let in.
+pub(super) fn account(pair: &Pair, pi: &Member) {
+    ["ssh", "ssh-keygen"].into_iter().for_each(require_program);
     pi.sh("echo 'ha:*:4000:4000::/var/ha:/bin/sh' >>/etc/passwd; mkdir -p /run/sshd /var/ha/.ssh");
-    pi.sh("ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
     for member in pair.both() {
         let key = member
             .sh("mkdir -m 700 ~root/.ssh; ssh-keygen -qt ed25519 -N '' -f ~root/.ssh/id_ed25519; cat ~root/.ssh/*.pub");
         pi.sh(&format!("echo '{key}' >>/var/ha/.ssh/authorized_keys; chown -R 4000 /var/ha"));
     }
+}
+
+/// An OpenSSH server with that account.
+pub(super) fn nas(pair: &Pair, pi: &Member) -> Process {
+    require_program("sshd");
+    account(pair, pi);
+    let configuration = "HostKey /etc/host_key\nUsePAM no\nSubsystem sftp internal-sftp\n";
+    write(&pi.node, "/etc/sshd_config", configuration, 0o644);
+    pi.sh("ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
     let sshd = pi.node.spawn("sshd", &["/usr/sbin/sshd", "-De", "-f", "/etc/sshd_config"]).unwrap();
     pair.wait("sshd", |_| Ok(pi.sh("ss -Hltn").contains(":22 ")));
     sshd
@@ -37,7 +44,8 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
     writeln!(keys, "{}", printed.out.lines().find(|line| line.starts_with("command=")).unwrap()).unwrap();
     says(&pair.beta, &["witness", "setup"], 0, "and gives a name away once");
     let ssh = format!("ssh -i /etc/ha.d/witness.key -o UserKnownHostsFile=/etc/ha.d/witness.hosts ha@{THIRD}");
-    assert_eq!(pair.beta.sh(&format!("echo 'create ../x 1 y' | {ssh} id")), "ready\n.\n", "the key does nothing else");
+    let answer = pair.beta.sh(&format!("echo 'create ../x 1 y' | {ssh} id"));
+    assert_eq!(answer, "systole-directory shop\nready\n.\n", "the key does nothing else");
     pair.up();
     follow(&pair, "majority");
     no_split_makes_two_owners(&pair);

@@ -33,7 +33,9 @@ impl World {
             | Output::RememberRights { .. }
             | Output::Steer { .. }
             | Output::Withhold { .. }
-            | Output::Question(Question::Folder { .. } | Question::Right { .. } | Question::Fence { .. }) => {
+            | Output::Question(
+                Question::Folder { .. } | Question::Challenge { .. } | Question::Right { .. } | Question::Fence { .. },
+            ) => {
                 panic!("{me}: this world has no third voice")
             }
             Output::Remember { generation } => self.nodes.get_mut(me).unwrap().remembered = generation.0,

@@ -34,6 +34,8 @@ fn with_pings(status: &Status) -> Status {
         silence: None,
         version: None,
         keys: None,
+        stopped: false,
+        seen_by: None,
         name: ping.name.clone(),
         me: false,
         state: if ping.alive { NodeState::Ping } else { NodeState::Dead },

@@ -1,0 +1,117 @@
+//! `#@ witness etcd:https://A:2379,B:2379,C:2379/PREFIX [cacert=/FILE] [cert=/FILE key=/FILE]`.
+//! Not here: the requests (systole, hands/folder/etcd.rs).
+
+use super::{host_and_port, path};
+use crate::words::Word;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::path::PathBuf;
+
+const PORT: u16 = 2379;
+/// All members are tried within the timeout of one request.
+const MEMBERS_MAX: usize = 7;
+const FORM: &str = "write etcd:https://HOST,HOST,HOST/PREFIX, without blanks; a host may have a port";
+
+/// An etcd cluster as the witness.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Etcd {
+    /// `http` or `https`.
+    pub scheme: String,
+    /// `HOST:PORT` of each member.
+    pub members: Vec<String>,
+    /// The keys begin with this, between two slashes.
+    pub prefix: String,
+    /// The authority that has signed the certificates of the members, unless the system knows it.
+    pub cacert: Option<PathBuf>,
+    /// The client certificate and its key.
+    pub cert: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+}
+
+/// The rest of a word that begins with `etcd:`.
+pub(super) fn place(word: &str) -> Option<&str> {
+    word.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("etcd")).map(|(_, place)| place)
+}
+
+impl Etcd {
+    /// Each member may repeat the scheme, as in the `--endpoints` of etcdctl.
+    pub(super) fn parse(place: &str) -> Result<Etcd, &'static str> {
+        let scheme = place.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        let scheme = scheme.filter(|scheme| scheme == "http" || scheme == "https").ok_or(FORM)?;
+        let mut members = Vec::new();
+        for member in place.split(',') {
+            members.push(match member.split_once("://") {
+                Some((own, member)) if own.eq_ignore_ascii_case(&scheme) => member,
+                Some(_) => return Err("all members must use the same scheme"),
+                None => member,
+            });
+        }
+        if members.iter().any(|member| member.contains('@')) {
+            return Err("its password does not belong into ha.cf: `systole witness setup` asks for it");
+        }
+        if members.len() > MEMBERS_MAX {
+            return Err("name at most seven members");
+        }
+        let (last, prefix) = members.pop().and_then(|last| last.split_once('/')).ok_or(FORM)?;
+        let members = members.into_iter().chain([last]).map(member).collect::<Result<_, _>>()?;
+        let prefix = path(prefix.trim_start_matches('/')).map_err(|_| FORM)?;
+        Ok(Etcd { scheme, members, prefix, cacert: None, cert: None, key: None })
+    }
+
+    pub(super) fn with(mut self, option: &Word) -> Result<Etcd, &'static str> {
+        let (place, file) = match option.text.split_once('=') {
+            Some(("cacert", file)) => (&mut self.cacert, file),
+            Some(("cert", file)) => (&mut self.cert, file),
+            Some(("key", file)) => (&mut self.key, file),
+            _ => return Err("only `cacert=/FILE`, `cert=/FILE` and `key=/FILE` may follow"),
+        };
+        if !file.starts_with('/') {
+            return Err("the path must begin with `/`");
+        }
+        if place.replace(file.into()).is_some() { Err("this option is given twice") } else { Ok(self) }
+    }
+
+    pub(super) fn checked(self) -> Result<Etcd, &'static str> {
+        if self.cert.is_some() != self.key.is_some() {
+            return Err("`cert=` and `key=` belong together");
+        }
+        if self.scheme == "http" && (self.cacert.is_some() || self.cert.is_some()) {
+            return Err("certificates need https");
+        }
+        Ok(self)
+    }
+}
+
+fn member(text: &str) -> Result<String, &'static str> {
+    let (host, port) = host_and_port(text)?;
+    let port = port.unwrap_or(PORT);
+    Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+impl fmt::Display for Etcd {
+    /// Without the files, whose paths may differ between the nodes.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "etcd:{}://{}/{}", self.scheme, self.members.join(","), self.prefix)
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
+    for (place, expected) in [
+        ("https://A:2379,b:12379,10.0.0.3/ha", "etcd:https://a:2379,b:12379,10.0.0.3:2379/ha"),
+        ("HTTP://a,http://[fd00::9]:2379/systole/shop/", "etcd:http://a:2379,[fd00::9]:2379/systole/shop"),
+        ("a,b/ha", "write etcd:"),
+        ("https://a,b", "write etcd:"),
+        ("https://a,", "write etcd:"),
+        ("https://a,,b/ha", "this is neither"),
+        ("https://a/ha,b/ha", "this is neither"),
+        ("https://a,http://b/ha", "all members"),
+        ("https://root:secret@a/ha", "its password"),
+        ("https://a,b,c,d,e,f,g,h/ha", "name at most"),
+    ] {
+        let read =
+            Etcd::parse(place).map_or_else(|why| why.chars().take(expected.len()).collect(), |it| it.to_string());
+        assert_eq!(read, expected, "{place}");
+    }
+}

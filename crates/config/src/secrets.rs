@@ -1,0 +1,56 @@
+//! A configuration with `***` in the place of each secret, for output that programs read.
+//! Not here: secrets in diagnostics (extension/fence/hide.rs).
+
+use crate::configuration::Configuration;
+use crate::extension::fence::{Http, Value, Way, is_secret};
+use crate::extension::notify::{Hook, Receiver};
+
+const HIDDEN: &str = "***";
+
+impl Configuration {
+    /// A copy to show. It has the same structure, and cannot be run.
+    #[must_use]
+    pub fn without_secrets(&self) -> Configuration {
+        let mut shown = self.clone();
+        for fence in &mut shown.fences {
+            match &mut fence.device.way {
+                Way::Http(http) => hide_http(http),
+                Way::Agent { options, .. } => {
+                    options.iter_mut().filter(|(name, _)| is_secret(name)).for_each(|(_, value)| hide(value));
+                }
+                Way::Stonith { parameters, .. } => hide(parameters),
+            }
+        }
+        for receiver in &mut shown.notify {
+            if let Receiver::Hook(hook) = receiver {
+                hook.server = hook.to_string();
+                hook.path = format!("/{HIDDEN}");
+                hook.query.fill(HIDDEN.to_owned());
+            }
+        }
+        shown
+    }
+}
+
+fn hide_http(http: &mut Http) {
+    for switch in http.on.iter_mut().chain([&mut http.off]) {
+        hide_url(&mut switch.url);
+        switch.body.iter_mut().for_each(hide);
+    }
+    hide_url(&mut http.is);
+    let password = http.login.iter_mut().map(|(_, password)| password);
+    http.headers.iter_mut().chain(&mut http.token).chain(password).for_each(hide);
+}
+
+/// The name of a file is no secret.
+fn hide(value: &mut Value) {
+    if let Value::Text(text) = value {
+        HIDDEN.clone_into(text);
+    }
+}
+
+fn hide_url(value: &mut Value) {
+    if let Value::Text(url) = value {
+        *url = Hook::parse(url).map_or_else(|| HIDDEN.to_owned(), |server| format!("{server}/{HIDDEN}"));
+    }
+}

@@ -1,0 +1,70 @@
+//! What people are told of the quorum: its failure and recovery, and its meaning for a group during a partition.
+//! Not here: the evidence itself (voices/report.rs).
+
+use crate::beat::ClaimState;
+use crate::cluster::Cluster;
+use crate::peer::Peer;
+use crate::readiness::{Check, Health};
+use crate::status::Partition;
+use crate::time::Moment;
+use std::time::Duration;
+
+/// The quorum is checked at most this often, because its check builds text.
+const PERIOD: Duration = Duration::from_millis(500);
+/// An unknown quorum is normal for a deadtime after a start, so it is reported this much later than a failed one.
+const SETTLING: Duration = Duration::from_secs(10);
+
+/// Reports each lasting problem of the quorum once, and its end.
+#[derive(Debug, Default)]
+pub(super) struct Notifier {
+    next_check: Moment,
+    unhealthy_since: Option<Moment>,
+    reported: bool,
+}
+
+impl Notifier {
+    pub(super) fn changed(&mut self, cluster: &Cluster) -> Option<Check> {
+        let now = cluster.clock.now;
+        if now < self.next_check || cluster.life.is_leaving() {
+            return None;
+        }
+        self.next_check = now + PERIOD;
+        let check = cluster.quorum_check()?;
+        let delay = match check.result {
+            Health::Healthy => {
+                self.unhealthy_since = None;
+                return std::mem::take(&mut self.reported).then_some(check);
+            }
+            Health::Failed => cluster.deadtime().min(SETTLING),
+            Health::Unknown => cluster.deadtime() + SETTLING,
+        };
+        let due = now.since(*self.unhealthy_since.get_or_insert(now)) >= delay && !self.reported;
+        self.reported |= due;
+        due.then_some(check)
+    }
+}
+
+/// `ownerless`: no node that is heard holds the group.
+pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Option<Partition> {
+    let group = &cluster.groups[index];
+    let mut silent = cluster.peers.values().filter(|peer| !peer.is_alive());
+    let runs_on = |peer: &Peer| {
+        peer.last_claim(group.settings.id).filter(|claim| ownerless && claim.state == ClaimState::Running)?;
+        Some(Partition::RunsOn { node: peer.name.clone(), by: cluster.who_still_hears(peer)? })
+    };
+    if let Some(runs_on) = silent.clone().find_map(runs_on) {
+        return Some(runs_on);
+    }
+    if group.is_free() && cluster.is_half_deaf() {
+        return silent.next().map(|peer| Partition::NoVote { silent: peer.name.clone() });
+    }
+    let wanted = ownerless && group.here() == ClaimState::Want;
+    let peer = silent.find(|peer| wanted && cluster.lacks_vote_against(peer))?;
+    Some(Partition::NoQuorum { silent: peer.name.clone() })
+}
+
+/// Does a start need a vote that cannot come, a fence or a write grant? Then no time of the start can be promised.
+pub(super) fn needs_more_than_time(cluster: &Cluster, index: usize, peer: &Peer) -> bool {
+    let needs_grant = cluster.groups[index].copy.is_some();
+    needs_grant || cluster.lacks_vote_against(peer) || cluster.is_fenced(&peer.name).is_err()
+}

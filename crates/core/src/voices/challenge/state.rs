@@ -1,0 +1,59 @@
+//! What a node knows of the challenges in both directions.
+//! Not here: when one is due (challenge.rs).
+
+use crate::question::{ChallengeStep, StoreFault};
+use crate::time::Moment;
+use crate::vote::{Challenge, Response};
+use serde::{Deserialize, Serialize};
+
+/// After a fault, this many challenges in a row must pass. A mount with a cache passes one whenever the cache expires.
+const PASSES: u8 = 3;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(in crate::voices) struct Challenges {
+    /// The request under way, and its start.
+    pub(in crate::voices) asked: Option<(ChallengeStep, Moment)>,
+    /// The newest challenge of this node, and whether its result is still open.
+    pub(in crate::voices) posted: Option<(Challenge, bool)>,
+    pub(in crate::voices) posted_at: Option<Moment>,
+    /// The result for the newest challenge of the peer.
+    pub(in crate::voices) response: Option<Response>,
+    /// A verification that got no result is repeated after a pause from this moment.
+    pub(in crate::voices) unverified_at: Option<Moment>,
+    /// When a challenge of this node, and one of the peer, has last passed.
+    pub(in crate::voices) own_passed: Option<Moment>,
+    pub(in crate::voices) peer_passed: Option<Moment>,
+    /// The last fault, and the number of challenges that must still pass.
+    fault: Option<(StoreFault, u8)>,
+    /// Why the last challenge could not be written in time.
+    pub(in crate::voices) error: Option<String>,
+}
+
+impl Challenges {
+    /// The store has lost its content, so earlier results say nothing about it.
+    pub(in crate::voices) fn void(&mut self) {
+        (self.posted, self.posted_at, self.own_passed) = (None, None, None);
+    }
+
+    /// Why the store cannot be a witness, for people.
+    pub(in crate::voices) fn failure(&self) -> Option<String> {
+        self.error.clone().or_else(|| self.fault.map(|(fault, _)| fault.to_string()))
+    }
+
+    pub(in crate::voices) fn has_failed(&self) -> bool {
+        self.error.is_some() || self.has_fault()
+    }
+
+    pub(in crate::voices) fn has_fault(&self) -> bool {
+        self.fault.is_some()
+    }
+
+    pub(in crate::voices) fn fail(&mut self, fault: StoreFault) {
+        (self.fault, self.own_passed) = (Some((fault, PASSES)), None);
+    }
+
+    pub(in crate::voices) fn pass(&mut self, now: Moment) {
+        self.own_passed = Some(now);
+        self.fault = self.fault.filter(|(_, owed)| *owed > 1).map(|(fault, owed)| (fault, owed - 1));
+    }
+}

@@ -1,0 +1,62 @@
+//! Nodes that do not count in a decision: one that hears no other voter, and a third node that has never run.
+//!
+//! An isolated node announces in its heartbeats that it holds nothing. If these still arrive, as behind a network card that only
+//! sends, its peer asks for a vote against it, as if it were silent. Not here: the vote itself (motion.rs, ballot.rs).
+
+use crate::cluster::Cluster;
+use crate::names::Sequence;
+use crate::peer::Peer;
+use crate::time::Moment;
+use crate::vote::{Rule, ThirdVoice};
+
+impl Cluster {
+    /// This node needs a lease, has none, and hears nobody who could give one.
+    pub(crate) fn lacks_quorum(&self) -> bool {
+        let no_witness =
+            || self.third_voice() == Some(&ThirdVoice::Node) || self.is_witness_lost() || !self.is_agreed_folder();
+        self.is_extended() && !self.peers.values().any(Peer::is_alive) && !self.has_lease() && no_witness()
+    }
+
+    /// Notes whether this node is isolated, and which peers say that they are.
+    pub(super) fn settle_isolation(&mut self) {
+        let last_heard = self.peers.values().filter_map(|peer| peer.heard.last).fold(self.life.started, Moment::max);
+        let holds = self.groups.iter().any(|group| group.here().is_held());
+        let isolated = !holds && self.lacks_quorum() && self.clock.due(last_heard + self.deadtime());
+        if std::mem::replace(&mut self.voices.isolated, isolated) && !isolated {
+            self.voices.rejoined = Some(Sequence(self.voice.said.0.saturating_add(1)));
+        }
+        // The first heartbeats after a partition may still say so, although their sender hears this node by now.
+        let lasts = |peer: &Peer| peer.alive_since().is_some_and(|since| self.clock.due(since + self.patience()));
+        let says_so = |peer: &Peer| self.word_of(peer).is_some_and(|word| word.isolated) && lasts(peer);
+        if self.peers.values().all(|peer| peer.isolated_since.is_some() == says_so(peer)) {
+            return;
+        }
+        let says_so: Vec<bool> = self.peers.values().map(says_so).collect();
+        for (peer, isolated) in self.peers.values_mut().zip(says_so) {
+            peer.isolated_since = peer.isolated_since.or(Some(self.clock.now)).filter(|_| isolated);
+        }
+    }
+
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.voices.isolated
+    }
+
+    /// The first heartbeat after the last isolation. A peer that has not heard it may start any group without this node's consent.
+    pub(crate) fn rejoined(&self) -> Option<Sequence> {
+        self.voices.rejoined
+    }
+
+    /// Since when that peer is isolated, if a vote against it can replace its consent.
+    pub(crate) fn isolated_since(&self, peer: &Peer) -> Option<Moment> {
+        let can_vote = self.is_extended() && self.rule() == Rule::Majority && !self.voices.vouched;
+        peer.isolated_since.filter(|_| can_vote && peer.is_alive() && !peer.holds_any(|_| true))
+    }
+
+    /// Was that peer added to the files of a pair, and has never been heard? It can hold nothing, because a new node needs a vote.
+    /// So the two others go on as a pair until all three have met.
+    pub(crate) fn is_newcomer(&self, peer: &Peer) -> bool {
+        let unknown = |peer: &Peer| peer.life.generation.is_none() && peer.candidate.is_none();
+        let grows = || self.is_extended() && self.third_voice() == Some(&ThirdVoice::Node) && self.rule() == Rule::Pair;
+        unknown(peer) && grows() && self.peers.values().filter(|peer| unknown(peer)).count() == 1
+    }
+}

@@ -1,0 +1,88 @@
+//! Proofs that a store gives each name away once: the challenge between the daemons, and the race of `systole witness test`.
+//! Not here: when a challenge is due and what follows from it (core, voices/challenge.rs).
+
+use super::namespace::Row;
+use super::{Folder, StoreError, digits, draw, draw_word};
+use std::time::{Duration, Instant};
+use systole_core::vote::{Challenge, Seat};
+use systole_core::{ChallengeResult, ChallengeStep, StoreFault};
+
+/// A store that checks first and writes later lets both writers win in most races, but not in all.
+const RACES: u64 = 20;
+
+impl Folder {
+    pub(super) async fn challenge(&mut self, step: ChallengeStep) -> ChallengeResult {
+        let result = match step {
+            ChallengeStep::Post => self.post().await.map(ChallengeResult::Posted),
+            ChallengeStep::Verify(challenge) => self.verify(challenge).await,
+        };
+        result.unwrap_or_else(|error| match error {
+            StoreError::Fault(fault) => {
+                // A restored store may list other owners.
+                self.namespace = None;
+                ChallengeResult::Failed(fault)
+            }
+            error => ChallengeResult::Error(error.to_string()),
+        })
+    }
+
+    async fn post(&mut self) -> Result<Challenge, StoreError> {
+        let (row, value) = (self.namespace().await?.row(Row::Challenges(self.seat())), draw()?);
+        // After an error it is not known whether the last number was created.
+        let number = match self.next_challenge.take() {
+            Some(number) => number,
+            None => self.look(row.clone()).await?.number() + 1,
+        };
+        let word = digits(value.into());
+        let listing = self.create(row, number, &word, self.me.to_string()).await?;
+        match listing.words().first() {
+            Some(found) if *found == word => {
+                self.next_challenge = Some(number + 1);
+                Ok(Challenge { number, value })
+            }
+            Some(_) if listing.number() >= number => Err(StoreError::Fault(StoreFault::ForeignWriter)),
+            _ => Err(StoreError::Fault(StoreFault::LostWrite)),
+        }
+    }
+
+    async fn verify(&mut self, Challenge { number, value }: Challenge) -> Result<ChallengeResult, StoreError> {
+        let peer = Seat(u8::from(self.seat() == Seat(0)));
+        let row = self.namespace().await?.row(Row::Challenges(peer));
+        let listing = self.create(row, number, &draw_word()?, self.me.to_string()).await?;
+        if listing.number() > number {
+            return Ok(ChallengeResult::Superseded);
+        }
+        let is_read = listing.number() == number && listing.words().first() == Some(&&*digits(value.into()));
+        if is_read && !listing.created {
+            Ok(ChallengeResult::Verified)
+        } else {
+            Err(StoreError::Fault(StoreFault::NotShared))
+        }
+    }
+
+    /// Lets two writers create the same names at the same moment. Gives the time of one creation, as for the renewal of a lease.
+    ///
+    /// # Errors
+    /// Both have won a race, or neither.
+    pub async fn race(&mut self, rival: &mut Folder) -> Result<Duration, StoreError> {
+        let row = self.namespace().await?.row(Row::Races(self.seat()));
+        // The rival logs in before the first race.
+        let first = rival.look(row.clone()).await?.number() + 1;
+        for number in first..first + RACES {
+            let (word, other_word, name) = (draw_word()?, draw_word()?, self.me.to_string());
+            let (one, other) = tokio::join!(
+                self.create(row.clone(), number, &word, name.clone()),
+                rival.create(row.clone(), number, &other_word, name)
+            );
+            match (one?.created, other?.created) {
+                (true, true) => return Err(StoreError::NotAtomic),
+                (false, false) => return Err(StoreError::Fault(StoreFault::LostWrite)),
+                _ => {}
+            }
+        }
+        let (word, begun) = (draw_word()?, Instant::now());
+        let listing = self.create(row, first + RACES, &word, self.me.to_string()).await?;
+        let is_read_back = listing.words().first() == Some(&&*word);
+        is_read_back.then(|| begun.elapsed()).ok_or(StoreError::Fault(StoreFault::LostWrite))
+    }
+}

@@ -1,0 +1,112 @@
+//! The part of a witness store that belongs to one cluster.
+//!
+//! A store has numbered namespaces. A cluster takes the first one that is free or lists one of its nodes, so it keeps its namespace
+//! when a node is replaced. The store itself records that, so both nodes find the same one without asking each other. The first
+//! namespace has the names that earlier versions use.
+
+use super::{Folder, Listing, StoreError, digits, draw_word};
+use std::time::Duration;
+use systole_core::vote::Seat;
+use systole_core::{GroupId, NodeName, StoreFault};
+
+/// The listing of an object store has a thousand names, which is enough for the rows of 16 clusters.
+const NAMESPACES: u64 = 16;
+/// The first two digits of a row are its namespace. The ten others are the id of a copy, or above all such ids.
+const ROWS: u64 = 10_000_000_000;
+const RESERVED: u64 = 9_000_000_000;
+/// A name exists a moment before its content does.
+const WRITTEN_WITHIN: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Clone)]
+pub(super) struct Namespace {
+    number: u64,
+    /// The mark of the store in which it was found.
+    mark: String,
+}
+
+/// A sequence of numbered names in a namespace.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Row {
+    /// The newest one lists the nodes that the namespace belongs to.
+    Owners,
+    Lease,
+    Grants(GroupId),
+    Challenges(Seat),
+    /// For `systole witness test` on that node.
+    Races(Seat),
+}
+
+impl Namespace {
+    pub(super) fn row(&self, row: Row) -> Option<String> {
+        let id = match row {
+            Row::Lease if self.number == 0 => return None,
+            Row::Grants(copy) => copy.0.into(),
+            Row::Owners => RESERVED,
+            Row::Lease => RESERVED + 1,
+            Row::Challenges(seat) => RESERVED + 10 + u64::from(seat.0),
+            Row::Races(seat) => RESERVED + 20 + u64::from(seat.0),
+        };
+        Some(digits(self.number * ROWS + id))
+    }
+
+    /// The mark that the nodes compare. It differs between namespaces, so nodes that use different ones do not trust the store.
+    pub(super) fn mark_of(&self, Listing { mark, .. }: &Listing) -> u32 {
+        if self.number == 0 { GroupId::of_key(mark).0 } else { GroupId::of_key(&format!("{mark} {}", self.number)).0 }
+    }
+
+    /// Is that listing of the same store, which has not been emptied?
+    pub(super) fn is_in(&self, listing: &Listing) -> bool {
+        self.mark == listing.mark
+    }
+}
+
+impl Folder {
+    /// The namespace of this cluster, which is taken if it has none yet.
+    pub(super) async fn namespace(&mut self) -> Result<Namespace, StoreError> {
+        if let Some(known) = &self.namespace {
+            return Ok(known.clone());
+        }
+        for number in 0..NAMESPACES {
+            let row = Namespace { number, mark: String::new() }.row(Row::Owners);
+            if let Some(mark) = self.claim(row).await? {
+                let namespace = Namespace { number, mark };
+                let challenges = self.look(namespace.row(Row::Challenges(self.seat()))).await?;
+                (self.namespace, self.next_challenge) = (Some(namespace.clone()), Some(challenges.number() + 1));
+                return Ok(namespace);
+            }
+        }
+        Err(format!("{NAMESPACES} other clusters use it: give this one a directory of its own").into())
+    }
+
+    /// Records this cluster in that row of owners, unless the row is another cluster's. Gives the mark of the store if it is ours.
+    async fn claim(&mut self, row: Option<String>) -> Result<Option<String>, StoreError> {
+        let mut names: Vec<String> = self.nodes.iter().map(NodeName::to_string).collect();
+        names.sort_unstable();
+        let mut listing = self.look(row.clone()).await?;
+        if listing.number() > 0 && owners(&listing).is_empty() {
+            tokio::time::sleep(WRITTEN_WITHIN).await;
+            listing = self.look(row.clone()).await?;
+        }
+        let lists_us = |listing: &Listing| owners(listing).iter().any(|owner| names.contains(owner));
+        if owners(&listing).is_empty() || lists_us(&listing) && owners(&listing) != names {
+            listing = self.create(row.clone(), listing.number() + 1, &draw_word()?, names.join(" ")).await?;
+        }
+        if owners(&listing).is_empty() {
+            tokio::time::sleep(WRITTEN_WITHIN).await;
+            listing = self.look(row).await?;
+        }
+        if owners(&listing).is_empty() {
+            return Err(StoreError::Fault(StoreFault::LostWrite));
+        }
+        Ok(lists_us(&listing).then_some(listing.mark))
+    }
+
+    pub(super) fn seat(&self) -> Seat {
+        Seat::of(&self.me, &self.nodes)
+    }
+}
+
+/// The node names behind the random word.
+fn owners(listing: &Listing) -> Vec<String> {
+    listing.words().into_iter().skip(1).filter(|_| listing.number() > 0).map(str::to_owned).collect()
+}
