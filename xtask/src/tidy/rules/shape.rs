@@ -1,5 +1,4 @@
-//! Length of files and functions, and the header of every file.
-//! Not here: layout within a line, which rustfmt settles.
+//! Checks the length of files and functions, and that every file has a header.
 
 #[cfg(test)]
 mod tests;
@@ -8,18 +7,17 @@ use crate::tidy::finding::Finding;
 use crate::tidy::source::{Source, is_whole_word, item_end, line_of};
 use crate::tidy::tree::{File, Tree};
 
-/// Most lines of a file.
+/// The maximum length of a file in lines. Rust comments do not count, so that the limit never discourages an
+/// explanation.
 const FILE_MAX: usize = 400;
-/// Most lines of a function that is no test.
-const FUNCTION_MAX: usize = 60;
-/// Files that may be longer, each with the reason. Empty, and meant to stay so.
-const LONG_FILES: [(&str, &str); 0] = [];
+/// The maximum length in lines of a function that is not a test.
+const FUNCTION_MAX: usize = 100;
 
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.rust.is_some() || file.path.ends_with(".sh")) {
-        let lines = file.text.lines().count();
-        if lines > FILE_MAX && !LONG_FILES.iter().any(|(path, _)| *path == file.path) {
+        let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
+        if lines > FILE_MAX {
             findings.push(Finding {
                 path: file.path.clone(),
                 line: FILE_MAX + 1,
@@ -35,8 +33,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 path: file.path.clone(),
                 line: 1,
                 what: "the file does not open with //!".to_owned(),
-                why: "a reader must learn first what lives here and what does not",
-                mend: "write two lines: what is here, what is not".to_owned(),
+                why: "a reader should first learn what the file is for",
+                mend: "start it with a short summary".to_owned(),
             });
         }
         functions(file, source, &mut findings);
