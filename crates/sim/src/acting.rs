@@ -1,4 +1,4 @@
-//! What an act of a script does to the world. Not here: which acts there are (script.rs), and who chooses them.
+//! Applies the actions of a script to the world. See script.rs for the list of actions.
 
 mod anew;
 mod attack;
@@ -23,13 +23,13 @@ pub(crate) use disk::Kept;
 pub use rights::Right;
 
 impl World {
-    /// Does it, now.
+    /// Applies an action at the current time.
     pub(crate) fn act(&mut self, act: &Act) {
         if let Some(fault) = act.fault() {
             self.injected.count(fault);
         }
         match act {
-            // A machine that stands still takes neither signals nor questions.
+            // A frozen node handles neither signals nor commands.
             Act::KillHeart { node } | Act::KillHands { node } | Act::KillBoth { node, .. } | Act::Ask { node, .. }
                 if self.nodes[*node].frozen.is_some() => {}
             Act::Boot { node } => self.boot(*node),
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// A trouble begins or ends.
+    /// Starts or ends a lasting fault.
     pub(crate) fn trouble(&mut self, trouble: Trouble, on: bool) {
         self.tell(|_| format!("{trouble:?} {}", if on { "begins" } else { "ends" }));
         let count = self.nodes.len();
@@ -170,7 +170,7 @@ impl World {
         }
     }
 
-    /// A cable is pulled or put back.
+    /// Unplugs a cable, or plugs it back in.
     fn pull(&mut self, node: usize, link: usize, on: bool) {
         let now = self.now;
         let pulled = &mut self.nodes[node].pulled[link];
@@ -192,7 +192,7 @@ impl World {
         }
     }
 
-    /// Heart and hands are killed at once: what runs goes on running, and nobody looks after it.
+    /// Kills both daemon processes at once. Services keep running, unmonitored.
     pub fn kill_both(&mut self, index: usize, back_after: Option<u64>) {
         if self.nodes[index].core.is_none() {
             return;
@@ -208,9 +208,9 @@ impl World {
         }
     }
 
-    /// All misfortune ends: wires, agents and pauses; machines get their power back within a second.
+    /// Repairs all faults. Nodes that are down boot within a second.
     pub(crate) fn mend(&mut self) {
-        self.tell(|_| "everything is mended".into());
+        self.tell(|_| "all faults are repaired".into());
         self.era += 1;
         self.rhythms_end();
         self.hosts_mend();
@@ -245,7 +245,7 @@ impl World {
                 (resource.manners.start_lies, resource.manners.status_lies, resource.manners.dies) = (0, 0, 0);
                 (resource.manners.service_dies, resource.manners.service_hangs) = (0, 0);
                 (resource.manners.port_refuses, resource.manners.unreachable, resource.manners.stray) = (0, 0, 0);
-                // A script that lies about its start may lie about its state: such a service is started by hand.
+                // An agent that faked a start may fake its status too, so an operator starts that service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
                 if std::mem::take(&mut resource.lied) && resource.job.is_none() {
                     resource.warm = true;
@@ -267,7 +267,7 @@ pub(crate) fn count_cause(causes: &mut u32, on: bool) {
     *causes = if on { *causes + 1 } else { causes.saturating_sub(1) };
 }
 
-/// Every ordered pair of different nodes that has this one in it.
+/// Returns every ordered pair of different nodes that includes `node`.
 fn pairs_with(count: usize, node: usize) -> impl Iterator<Item = (usize, usize)> {
     pairs(count).filter(move |(from, to)| *from == node || *to == node)
 }

@@ -1,5 +1,5 @@
-//! What really runs on a node, and how its agents behave. This is the truth; what nodes believe is in their cores.
-//! Not here: jobs and their outcomes (jobs.rs).
+//! The actual state of the groups on a node, and the faults of their agents. The node's core may believe something
+//! else.
 
 pub(crate) mod warm;
 
@@ -9,68 +9,67 @@ use systole_core::{Condition, JobId, JobKind};
 /// One group on one node.
 #[derive(Debug, Clone)]
 pub struct Resource {
-    /// Its address is up here: clients may be served from this node.
+    /// The service address is up on this node.
     pub holds: bool,
-    /// What hands would find.
+    /// The condition that an inspection would find.
     pub found: Condition,
-    /// Since when it holds it.
+    /// When the address was added.
     pub(crate) held_since: u64,
-    /// Its node asks the wire for it until then.
+    /// The end of the node's current ARP probe for the address.
     pub(crate) asked_until: u64,
     /// The job under way.
     pub job: Option<(JobId, JobKind)>,
-    /// The newest one that was given, by this life of hands.
+    /// The newest job, with the incarnation of the hands process that received it.
     pub(crate) newest: Option<(u64, JobId)>,
     pub manners: Manners,
-    /// A start said that it worked and did not.
+    /// The last start reported success, but the service does not run.
     pub lied: bool,
-    /// Set while the service is dead or hangs under a held address: the number of that failure on
-    /// this node.
+    /// The number of the current failure, while the service is dead or hung.
     pub down: Option<u64>,
     pub(crate) downs: u64,
-    /// Its warm service runs here.
+    /// The group's warm service runs on this node.
     pub warm: bool,
-    /// Hands has told its heart of that failure.
+    /// The number of the failure that was last reported to the core.
     pub(crate) told: Option<u64>,
-    /// Taken away by an administrator; nothing was done to it since.
+    /// An operator has stopped the group by hand, and no job has changed it since.
     pub taken_away: bool,
-    /// Its address is off until a voice answers.
+    /// The address is removed until the node regains quorum.
     pub(crate) withheld: bool,
-    /// Its condition before its address expired, while nothing else has happened to it since.
+    /// The condition before the address expired, unless something else has happened since.
     pub(crate) expired: Option<Condition>,
-    /// While no heart renews it.
+    /// The lifetime of the address while it is not being renewed.
     pub right: Option<Right>,
 }
 
-/// How the agents of a group behave on a node.
+/// The faults of a group's agents and service on one node, as counts of active faults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Manners {
     /// The number of active faults that make a start fail.
     pub start_fails: u32,
     /// A stop fails and leaves everything as it is.
     pub stop_fails: u32,
-    /// An agent never ends by itself; hands kills it at its limit.
+    /// An agent hangs until it is killed at its timeout.
     pub hangs: u32,
-    /// Agents take most of their limit.
+    /// Agents take most of their timeout.
     pub slow: u32,
-    /// A start says that it worked, and the service does not run.
+    /// A start reports success, but the service does not run.
     pub start_lies: u32,
-    /// A look says that nothing runs.
+    /// An agent reports a running service as stopped.
     pub status_lies: u32,
-    /// An agent dies in the middle of its work, every second time.
+    /// Half of all agents die during their job.
     pub dies: u32,
-    /// The service dies as soon as it runs, and hands sees that at once.
+    /// The service crashes soon after each start, which is detected at once.
     pub service_dies: u32,
-    /// The service hangs as soon as it runs, and hands sees that when its deadline and one repeat are over.
+    /// The service hangs soon after each start, which is detected after two failed health checks.
     pub service_hangs: u32,
     /// The port of the running service refuses clients.
     pub port_refuses: u32,
-    /// The network of the clients passes nothing at this node.
+    /// The clients' network does not reach this node.
     pub unreachable: u32,
     /// The service runs here, wherever its group is.
     pub stray: u32,
-    /// A stop says that it worked, and nothing has stopped. No seed asks for it: it breaks what the cluster stands on,
-    /// and is there to show that the judge sees it.
+    /// A stop reports success without stopping anything. No cluster survives that, so only the tests of the oracle use
+    /// it.
     pub stop_lies: bool,
 }
 
@@ -96,12 +95,12 @@ impl Resource {
         }
     }
 
-    /// Its service runs and is well.
+    /// Is the warm service running and healthy?
     pub(crate) fn is_ready(&self) -> bool {
         self.warm && self.down.is_none()
     }
 
-    /// Its address went away by itself.
+    /// Removes the address because its lifetime has ended.
     pub(crate) fn expire(&mut self) {
         let before = self.found;
         self.taken_away = false;
@@ -109,7 +108,7 @@ impl Resource {
         self.expired = Some(before);
     }
 
-    /// Its address is taken off before everything else.
+    /// Removes the address, and leaves the services running.
     pub(crate) fn lose_address(&mut self) {
         self.expired = None;
         if std::mem::take(&mut self.withheld) || self.holds {
@@ -118,7 +117,7 @@ impl Resource {
         }
     }
 
-    /// The machine lost power.
+    /// Resets the state after a power failure.
     pub(crate) fn vanish(&mut self) {
         self.expired = None;
         (self.holds, self.found, self.job) = (false, Condition::Stopped, None);

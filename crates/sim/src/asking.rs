@@ -1,7 +1,7 @@
-//! Asking the wire: a machine that has a service address answers for it, whatever becomes of beats and daemons.
-//! Questions and answers can be lost and late; a machine that stands still answers nobody. And the judge of who took
-//! what still answered.
-//! Not here: what a node makes of it (systole-core), frames (the program's own).
+//! Simulated ARP probes, and the check that no node takes an address that still answers.
+//!
+//! A host with the service address replies regardless of its daemon, unless it is frozen. Probes and replies may be
+//! lost or late.
 
 use crate::clock::MS;
 use crate::oracle::Invariant;
@@ -9,29 +9,32 @@ use crate::run::nanos;
 use crate::world::{Happening, World};
 use systole_core::{ArpTest, Condition, GroupId, Input, Probing, Reply, Wire};
 
-/// Questions in a round, as the program does it.
+/// The number of probes in a round, as in the daemon.
 const TIMES: u32 = 3;
-/// A machine that added the address this recently may not have been heard.
+/// A probe may miss an address that was added this recently.
 const RACE_NS: u64 = 1500 * MS;
 
-/// A round under way.
+/// A round of ARP probes in progress.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Round {
     pub(crate) node: usize,
     pub(crate) hands_life: u64,
     pub(crate) group: usize,
     pub(crate) turn: u32,
-    /// Nanoseconds from one question to the next.
+    /// Nanoseconds between probes.
     pub(crate) step: u64,
-    /// When the first answer is here, and whose it is.
+    /// The arrival time and the sender of the first reply.
     pub(crate) answer: Option<(u64, usize)>,
 }
 
 impl World {
-    /// A node wants to know.
+    /// Starts a round of probes for a group's address.
     pub(crate) fn begin_probe(&mut self, index: usize, group: GroupId, span_ms: u64) {
         let node = &mut self.nodes[index];
-        let Some(group) = node.settings.groups.iter().position(|g| g.id == group).filter(|_| node.hands_up) else {
+        if !node.hands_up {
+            return;
+        }
+        let Some(group) = node.settings.groups.iter().position(|g| g.id == group) else {
             return;
         };
         let step = span_ms * MS / u64::from(TIMES);
@@ -41,7 +44,7 @@ impl World {
         self.push(self.now, Happening::Asks(round));
     }
 
-    /// A question, or the end of the round.
+    /// Sends the next probe, or ends the round.
     pub(crate) fn go_on_asking(&mut self, mut round: Round) {
         let Round { node: index, group, .. } = round;
         if self.nodes[index].hands_life != round.hands_life {
@@ -58,7 +61,7 @@ impl World {
         }
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             if self.answers(index, other, group) || self.is_cached(other, group) {
-                // There and back.
+                // The delay and the loss apply in both directions.
                 let late = 2 * self.random.below(self.weather.delay_ms * MS + MS);
                 let lost = self.random.chance(self.weather.loss) || self.random.chance(self.weather.loss);
                 let at = self.now + late;
@@ -82,12 +85,12 @@ impl World {
         let node = &mut self.nodes[round.node];
         node.resources[round.group].asked_until = 0;
         let group = node.settings.groups[round.group].id;
-        self.tell(|w| format!("{}: asked the wire for group {}: {wire:?}", w.nodes[round.node].name, round.group));
+        self.tell(|w| format!("{}: ARP probe for group {}: {wire:?}", w.nodes[round.node].name, round.group));
         self.input(round.node, Input::Reply(Reply::Probed { group, wire }));
     }
 
-    /// Would that machine answer a question of this one now? Of two that ask at once, the first one in order has the lower
-    /// hardware address.
+    /// Would `other` answer a probe from this node? If both probe at once, the lower index stands for the lower MAC
+    /// address, and wins.
     fn answers(&mut self, index: usize, other: usize, group: usize) -> bool {
         let now = self.now;
         let node = &self.nodes[other];
@@ -104,7 +107,7 @@ impl World {
             && self.nodes.iter().all(|other| other.resources[group].held_since <= since)
     }
 
-    /// Reports what hands finds out within its first seconds.
+    /// Reports the result of the ARP suppression test that the hands process runs after its start.
     pub(crate) fn tell_arp_suppression(&mut self, index: usize) {
         if self.plan.arp_suppression {
             let node = self.nodes[(index + 1) % self.nodes.len()].name.clone();
@@ -130,11 +133,11 @@ impl World {
         key.trim_start_matches("IPaddr2::").trim_start_matches("IPaddr::").split('/').next().unwrap_or(key).to_owned()
     }
 
-    /// A node takes a group because another one is silent. That may be; but not while the address answers on a wire on which
-    /// nothing was wrong for as long as asking takes (S1, on the wire).
+    /// Checks S1 for a takeover from a silent node: the address must not answer on a network that was healthy
+    /// throughout the probe.
     pub(crate) fn judge_wire(&mut self, index: usize, other: usize, group: usize) {
         let asked = self.nodes[index].settings.groups[group].probe == Probing::On && !self.plan.arp_suppression;
-        // Two of three pass a group between them without asking for what the silent one has kept.
+        // Two of three nodes hand a group over without probing for an address that the silent third has kept.
         let passed_on = self.nodes.len() > 2 && self.oracle.given.contains_key(&group);
         if !asked || passed_on || !self.plan.judges_silence() {
             return;
@@ -147,15 +150,17 @@ impl World {
         let wires = (0..self.links.len())
             .all(|link| calm(self.wire(index, other, link).broken_at) && calm(self.wire(other, index, link).broken_at));
         let (here, there) = (&self.nodes[index], &self.nodes[other]);
-        // A machine whose clock stood still too takes an old answer for a new one (P3).
+        // A node whose clock was frozen mistakes an old result for a new one.
         let lossy = lossy || here.clock.stood > 0 && here.away_at.is_some_and(|at| at >= since);
         let settled = there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {
             let (me, holder) = (self.nodes[index].name.clone(), self.nodes[other].name.clone());
             let address = self.address(group);
             let silent = nanos(self.plan.timing().deadtime()) / MS;
-            let what =
-                format!("{me} starts what {holder} holds: no beat for {silent} ms, but {address} answers on the wire");
+            let what = format!(
+                "{me} starts a group that {holder} holds: no heartbeat for {silent} ms, but {address} \
+                     answers ARP"
+            );
             self.oracle.break_rule(Invariant::S1, self.now, what);
         }
     }

@@ -1,12 +1,11 @@
-//! What decides on a node: the shipped core, or the model of an old node. Both take inputs and give outputs.
-//! Not here: either of them.
+//! A common interface to the real core and the model of Heartbeat.
 
 use crate::old_peer::OldPeer;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_core::{Cluster, Generation, GroupId, Identity, Input, Message, Moment, Output, Rule, Sequence, Settings};
 
-/// Heart's decisions.
+/// The decision logic of a simulated node.
 #[derive(Debug, Clone)]
 pub enum Brain {
     Systole(Box<Cluster>),
@@ -14,7 +13,7 @@ pub enum Brain {
 }
 
 impl Brain {
-    /// One that begins its life.
+    /// Starts a new incarnation: the Heartbeat model if `old`, otherwise the core.
     pub(crate) fn new(old: bool, settings: Settings, identity: Identity, now: Moment) -> Brain {
         if old {
             Brain::Old(Box::new(OldPeer::new(settings, identity, now)))
@@ -37,7 +36,7 @@ impl Brain {
         }
     }
 
-    /// The number of its newest beat, for the judge; an old node is not judged.
+    /// Returns the sequence number of the newest heartbeat, or `None` for a legacy node.
     pub(crate) fn newest_beat(&self) -> Option<Sequence> {
         match self {
             Brain::Systole(core) => Some(core.newest_beat()),
@@ -45,7 +44,7 @@ impl Brain {
         }
     }
 
-    /// What hands says when this heart has died; an old node has no hands.
+    /// Returns the messages that the hands process sends if the heart process dies. A legacy node has none.
     pub(crate) fn last_words(&self) -> Vec<Message> {
         match self {
             Brain::Systole(core) => core.last_words(),
@@ -53,7 +52,7 @@ impl Brain {
         }
     }
 
-    /// Its present life, for the judge; an old node is not judged.
+    /// Returns the current generation, or `None` for a legacy node.
     pub(crate) fn generation(&self) -> Option<Generation> {
         match self {
             Brain::Systole(core) => Some(core.generation()),
@@ -61,7 +60,7 @@ impl Brain {
         }
     }
 
-    /// The groups whose addresses go away when it does not run; those of an old node stay for ever.
+    /// Returns the groups whose addresses expire unless renewed. A legacy node's addresses never expire.
     pub(crate) fn entitled(&self) -> BTreeSet<GroupId> {
         match self {
             Brain::Systole(core) => core.entitled().collect(),
@@ -76,7 +75,7 @@ impl Brain {
         }
     }
 
-    /// From when the lifetime of its addresses counts, after a beat at that moment.
+    /// Returns the moment from which address lifetimes count, given a heartbeat sent at `said`.
     pub(crate) fn lifetime_from(&self, said: Moment) -> Moment {
         match self {
             Brain::Systole(core) => core.lifetime_from(said),
@@ -84,7 +83,7 @@ impl Brain {
         }
     }
 
-    /// For how long nothing is touched for maintenance.
+    /// Returns the remaining time of maintenance.
     pub(crate) fn maintenance_left(&self) -> Duration {
         match self {
             Brain::Systole(core) => core.maintenance_left(),
@@ -92,7 +91,7 @@ impl Brain {
         }
     }
 
-    /// Which addresses stay because of that, and until when, by its own clock.
+    /// Returns the groups whose addresses are kept for maintenance, and until when on the node's clock.
     pub(crate) fn stays(&self) -> Option<(Vec<GroupId>, Moment)> {
         match self {
             Brain::Systole(core) => {
@@ -102,7 +101,7 @@ impl Brain {
         }
     }
 
-    /// It starts itself anew after such an end.
+    /// Returns the delay after which the daemon restarts itself, if it does.
     pub(crate) fn starts_anew_after(&self) -> Option<Duration> {
         match self {
             Brain::Systole(_) => None,

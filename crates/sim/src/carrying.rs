@@ -1,5 +1,4 @@
-//! What a core is given, and what becomes of what it wants.
-//! Not here: when anything happens (passing.rs).
+//! Passes inputs to the cores and carries out their outputs.
 
 use crate::acting::Kept;
 use crate::acting::witness::Wish;
@@ -8,11 +7,26 @@ use crate::node::Waiting;
 use crate::world::World;
 use systole_core::{Event, Input, Output, Question};
 
-/// More outputs than this for one input are a circle.
+/// More outputs than this for one input indicate an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 
+/// Is the event only about single heartbeats, links or the start of the hands process?
+fn is_routine(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::LinkUp { .. }
+            | Event::LinkDead { .. }
+            | Event::LateBeat { .. }
+            | Event::MediumOpen { .. }
+            | Event::PacketsLost { .. }
+            | Event::PacketsComplete { .. }
+            | Event::HandsUp
+            | Event::Carrier { .. }
+    )
+}
+
 impl World {
-    /// Gives heart an input, now or when it runs again.
+    /// Passes an input to a core, or queues it while the heart process is stalled.
     pub(crate) fn input(&mut self, index: usize, input: Input) {
         self.idle.note_input(&input, self.now);
         let node = &mut self.nodes[index];
@@ -31,7 +45,7 @@ impl World {
         self.drain(index);
     }
 
-    /// Carries out what heart wants, until it sleeps.
+    /// Carries out the outputs of a core until it sleeps.
     pub(crate) fn drain(&mut self, index: usize) {
         for _ in 0..OUTPUTS_MAX {
             let node = &mut self.nodes[index];
@@ -42,7 +56,7 @@ impl World {
             }
             match output {
                 Output::SleepUntil(at) => {
-                    // A frame that comes again leaves that moment as it was.
+                    // Convert the wake-up time only if it has changed, which it does not for a duplicate frame.
                     if (node.named.0, node.named.1) != (at, node.clock.stood) {
                         node.named = (at, node.clock.stood, node.clock.reaches(at));
                     }
@@ -89,7 +103,7 @@ impl World {
                 self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
             }
             Output::Tell(event) => {
-                self.tell(|w| format!("{}: {event:?}", w.nodes[index].name));
+                self.trace_line(is_routine(&event), |w| format!("{}: {event:?}", w.nodes[index].name));
                 self.judge_event(index, &event);
             }
             Output::Answer { id, answer } => self.judge_answer(index, id, &answer),

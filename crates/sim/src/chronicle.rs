@@ -1,64 +1,64 @@
-//! What happened, as values: what nodes told, and what was true. Figures are computed from the truth alone.
-//! Not here: sentences (scenario/telling.rs), and what is judged (oracle.rs).
+//! The structured log of a run: what the nodes reported, and where each group actually ran. Statistics use only the
+//! latter. See scenario/telling.rs for its text form.
 
 use crate::network::Medium;
 use crate::world::World;
 use systole_core::{Answer, Condition, Event, Job, JobKind, LinkName, Output};
 
-/// Everything of a run that matters to a person, in the order of its times.
+/// The events of a run in chronological order.
 #[derive(Debug, Clone, Default)]
 pub struct Chronicle {
     pub noted: Vec<Noted>,
-    /// How each group stands now, where it has stood any way yet.
+    /// The last recorded state of each group.
     standing: Vec<Option<Standing>>,
 }
 
-/// Something, and when, in nanoseconds of the world.
+/// An event and its time in simulated nanoseconds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Noted {
     pub at: u64,
     pub what: What,
 }
 
-/// What there is to note.
+/// An event in the log of a run.
 #[derive(Debug, Clone, PartialEq)]
 pub enum What {
-    /// A node says so in its log.
+    /// A node logs an event.
     Told { node: usize, event: Event },
-    /// A node answers its operator.
+    /// A node responds to an operator's command.
     Answered { node: usize, answer: Answer },
-    /// A node gives its hands a job.
+    /// A core issues a job.
     Ordered { node: usize, job: Job },
-    /// The truth about a group changed.
+    /// The actual state of a group has changed.
     Stands { group: usize, standing: Standing },
 }
 
-/// Where a group is, in truth.
+/// Where a group actually is.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Standing {
-    /// The nodes on which its address is up.
+    /// The nodes on which the address is up.
     pub holders: Vec<usize>,
-    /// Those of them on which all of it runs, no stop is under way, and whose interface for it has carrier.
+    /// The holders that clients reach, and on which the whole group runs and is not being stopped.
     pub servers: Vec<usize>,
 }
 
 /// Figures of one group over a whole run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Figures {
-    /// When it was served for the first time.
+    /// When the group was first served.
     pub first_ns: Option<u64>,
-    /// For how long nobody served it after that.
+    /// The total downtime after the group was first served.
     pub outage_ns: u64,
-    /// For how long more than one node held it.
+    /// The total time for which several nodes had the address.
     pub doubled_ns: u64,
-    /// How often another node served it than before.
+    /// The number of moves to another node.
     pub moves: u32,
-    /// How it stands in the end.
+    /// The state at the end of the run.
     pub last: Standing,
 }
 
 impl Chronicle {
-    /// The figures of a group in a run that ended at that time.
+    /// Computes the statistics of a group for a run that ended at `end`.
     pub fn figures(&self, group: usize, end: u64) -> Figures {
         let mut figures = Figures::default();
         let mut since = 0;
@@ -80,7 +80,7 @@ impl Chronicle {
         figures
     }
 
-    /// Every change of where a group is, in truth.
+    /// Returns every change of a group's actual state, with its time.
     pub fn standings(&self, group: usize) -> impl Iterator<Item = (u64, &Standing)> {
         self.noted.iter().filter_map(move |noted| match &noted.what {
             What::Stands { group: g, standing } if *g == group => Some((noted.at, standing)),
@@ -101,7 +101,7 @@ impl Figures {
 }
 
 impl World {
-    /// Keeps what a node says to people.
+    /// Logs a core's events, jobs and responses to operators.
     pub(crate) fn note(&mut self, node: usize, output: &Output) {
         let Some(chronicle) = &mut self.chronicle else { return };
         let what = match output {
@@ -115,7 +115,7 @@ impl World {
         chronicle.noted.push(Noted { at: self.now, what });
     }
 
-    /// Keeps where every group is, when that has changed.
+    /// Logs the actual state of each group that has changed.
     pub(crate) fn note_standing(&mut self) {
         let Some(mut chronicle) = self.chronicle.take() else { return };
         chronicle.standing.resize(self.plan.groups().len(), None);
@@ -129,9 +129,9 @@ impl World {
         self.chronicle = Some(chronicle);
     }
 
-    /// Where a group is now.
+    /// Returns the actual state of a group.
     pub(crate) fn standing(&self, group: usize) -> Standing {
-        // A machine that stands still answers nobody.
+        // A frozen node does not answer for its address.
         let up = |node: &usize| self.nodes[*node].frozen.is_none();
         let holds = |node: &usize| self.nodes[*node].resources[group].holds && up(node);
         let holders: Vec<usize> = (0..self.nodes.len()).filter(holds).collect();

@@ -1,5 +1,5 @@
-//! The monotonic clock of a node: begins somewhere, and runs a little too fast or too slow.
-//! Not here: the world's own time, which is nanoseconds from zero.
+//! A node's monotonic clock, with an offset and a drift relative to world time. World time counts nanoseconds from the
+//! start of the simulation.
 
 use systole_core::Moment;
 
@@ -9,33 +9,33 @@ pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1000 * MS;
 const BILLION: u64 = 1_000_000_000;
 
-/// How a node's clock stands to the world's time.
+/// The mapping from world time to a node's clock.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
-    /// Its moment when the world begins, in nanoseconds.
+    /// The reading at world time zero, in nanoseconds.
     pub offset: u64,
-    /// Its rate error in parts per billion.
+    /// The drift in parts per billion.
     pub error: i64,
-    /// For how long it stood still, in nanoseconds of its own.
+    /// The total time for which the clock was frozen, in its own nanoseconds.
     pub stood: u64,
 }
 
 impl Clock {
-    /// What the clock shows at a time of the world.
+    /// Returns the reading at a world time.
     pub fn shows(&self, world: u64) -> Moment {
-        // Whole seconds and the rest apart, so that no product needs more than 64 bits: clocks are read all the time.
+        // Split off whole seconds so that the products fit 64 bits: this is a hot path.
         let (seconds, rest) = ((world / BILLION) as i64, (world % BILLION) as i64);
         let ahead = seconds * self.error + rest * self.error / BILLION as i64;
         Moment((self.offset + world.saturating_add_signed(ahead)).saturating_sub(self.stood))
     }
 
-    /// How much it counts in a span of the world.
+    /// Converts a duration from world time to this clock.
     pub(crate) fn length_of(&self, span: u64) -> u64 {
         let length = i128::from(span) + i128::from(span) * i128::from(self.error) / i128::from(BILLION);
         u64::try_from(length).unwrap_or(0)
     }
 
-    /// The first time of the world at which the clock shows that moment.
+    /// Returns the first world time at which the clock shows `moment`.
     pub fn reaches(&self, moment: Moment) -> u64 {
         let span = (moment.0 + self.stood).saturating_sub(self.offset);
         if self.error == 0 {

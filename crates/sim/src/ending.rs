@@ -1,20 +1,20 @@
-//! How machines and their hearts end: without power, killed. Not here: how they begin (world.rs), what an operator asks.
+//! Abrupt ends of a node or its daemon: power failures and kills.
 
 use crate::agents::Resource;
 use crate::brain::Brain;
 use crate::clock::SECOND;
 use crate::world::{Happening, World};
 
-/// After a power cut the kernel is there so long before the daemon.
+/// During a boot, the kernel is up this long before the daemon.
 const KERNEL_FIRST: u64 = 2 * SECOND;
 
 impl World {
-    /// Heart dies at once, by power or by signal.
+    /// Discards the daemon's volatile state when the heart process ends.
     pub(crate) fn end_heart(&mut self, index: usize) {
         let node = &self.nodes[index];
         let late = node.keeping > 0 || node.unkept || !node.hands_up;
         if late && node.generation_in_force().is_some_and(|g| g > node.disk.generation) {
-            // It could not be written any more.
+            // The current generation was never persisted.
             self.oracle.forgets(index, self.now);
         }
         self.copies_forget(index, true);
@@ -33,7 +33,7 @@ impl World {
         node.away_at = Some(self.now);
     }
 
-    /// The machine loses power, and has it again after that many nanoseconds, or never.
+    /// Cuts the node's power. It boots after `back_after` nanoseconds, if given.
     pub fn power_cut(&mut self, index: usize, back_after: Option<u64>) {
         self.tell(|w| format!("{}: loses power", w.nodes[index].name));
         self.end_heart(index);
@@ -50,14 +50,15 @@ impl World {
         }
     }
 
-    /// Heart is killed; hands releases everything, and the service manager starts heart again.
+    /// Kills the heart process. The hands process releases everything, and the service manager restarts the daemon.
     pub fn kill_heart(&mut self, index: usize) {
         if self.nodes[index].core.is_none() {
             return;
         }
         self.tell(|w| format!("{}: heart is killed", w.nodes[index].name));
         let node = &self.nodes[index];
-        let words = node.core.as_ref().filter(|_| node.hands_up).map(Brain::last_words).unwrap_or_default();
+        let words =
+            if node.hands_up { node.core.as_ref().map(Brain::last_words).unwrap_or_default() } else { Vec::new() };
         self.nodes[index].last_words = (words, self.now + crate::run::nanos(self.plan.timing().deadtime()));
         self.rights_run_out(index);
         let spared = self.is_spared(index);
@@ -70,7 +71,7 @@ impl World {
         self.start_again(index, 5000);
     }
 
-    /// Within that many milliseconds, if anybody does that here.
+    /// Schedules a restart within `longest_ms`, if a service manager is simulated.
     pub(crate) fn start_again(&mut self, index: usize, longest_ms: u64) {
         if self.restarts {
             let (life, pause) = (self.nodes[index].life, self.duration(500, longest_ms));

@@ -1,11 +1,10 @@
-//! The faults that can be injected here, and how often each one was.
-//! Not here: when (misfortune.rs) and what they do (acting.rs and its parts, world.rs, network.rs, jobs.rs).
-//! What is not simulated, why, and where it is tested instead: docs/develop/testing.md.
+//! The kinds of fault that the simulator injects, and counts of them. See docs/develop/testing.md for faults that are
+//! not simulated.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What can go wrong.
+/// A kind of injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
     Loss,
@@ -79,7 +78,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// All of them.
+    /// Every kind of fault.
     pub const ALL: [Fault; 67] = [
         Fault::Loss,
         Fault::Burst,
@@ -150,7 +149,7 @@ impl Fault {
         Fault::Witness,
     ];
 
-    /// Its name in the simulator's output.
+    /// Returns the name used in the simulator's output.
     pub fn id(self) -> &'static str {
         IDS.iter().find(|(fault, _)| *fault == self).map_or("?", |(_, id)| id)
     }
@@ -235,24 +234,24 @@ impl Injected {
         *self.0.entry(fault).or_default() += 1;
     }
 
-    /// Adds those of another run.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Injected) {
         for (fault, times) in &other.0 {
             *self.0.entry(*fault).or_default() += times;
         }
     }
 
-    /// How often this one.
+    /// Returns how often a fault was injected.
     pub fn times(&self, fault: Fault) -> u64 {
         self.0.get(&fault).copied().unwrap_or(0)
     }
 
-    /// How many kinds.
+    /// Returns the number of different faults injected.
     pub fn kinds(&self) -> usize {
         self.0.values().filter(|times| **times > 0).count()
     }
 
-    /// All together.
+    /// Returns the total number of faults injected.
     pub fn total(&self) -> u64 {
         self.0.values().sum()
     }

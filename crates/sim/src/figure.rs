@@ -1,5 +1,4 @@
-//! How fast the simulator is: two quiet nodes with a beat each 200 ms, in times real time on one core.
-//! Not here: what makes it fast or slow.
+//! Measures the simulator's speed on an idle pair with a heartbeat every 200 ms.
 
 use crate::clock::MS;
 use crate::network::Medium;
@@ -9,13 +8,13 @@ use crate::run::play;
 use crate::script::{Act, Ending, Script, Step};
 use systole_core::{Failback, LinkName, NodeName};
 
-/// Simulated time of one figure, in milliseconds.
+/// The simulated duration of one measurement.
 const SPAN_MS: u64 = 6 * 3_600_000;
 
-/// Times real time, per second of a processor, of two quiet nodes with two LANs, or with one LAN and a serial line.
+/// Returns simulated seconds per CPU second, for a pair with two LANs, or with a LAN and a serial link.
 ///
 /// # Errors
-/// Quiet nodes broke a rule.
+/// The idle pair violated an invariant.
 pub fn quiet(serial: bool) -> Result<f64, Violation> {
     let names: Vec<NodeName> = ["ada", "bob"].iter().filter_map(|n| NodeName::new(n).ok()).collect();
     let second = if serial {
@@ -34,7 +33,7 @@ pub fn quiet(serial: bool) -> Result<f64, Violation> {
     report.violation.map_or(Ok((SPAN_MS * MS) as f64 / taken as f64), Err)
 }
 
-/// What this thread has used of a processor: other work on the machine does not change it much.
+/// Returns the CPU time of this thread, which other load hardly affects.
 fn processor_ns() -> u64 {
     let told = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     told.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0)

@@ -1,12 +1,11 @@
-//! Hosts outside the cluster that answer pings, and for whom they do not (N12).
-//! Not here: what follows from that (the core), and whether it was right (oracle/reach.rs).
+//! Simulated ping nodes and their faults. See oracle/reach.rs for the check of the resulting moves.
 
 use crate::acting::count_cause;
 use crate::run::nanos;
 use crate::world::{Happening, World};
 use systole_core::Input;
 
-/// One of them.
+/// The faults of one ping node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Host {
     /// The number of active faults that keep it from answering anybody.
@@ -16,7 +15,7 @@ pub(crate) struct Host {
 }
 
 impl World {
-    /// Heart has begun, and pings with each beat.
+    /// Starts a node's pings, which repeat every keepalive.
     pub(crate) fn pings_begin(&mut self, index: usize) {
         if !self.plan.hosts().is_empty() && !self.nodes[index].old {
             let life = self.nodes[index].life;
@@ -24,7 +23,7 @@ impl World {
         }
     }
 
-    /// One round of them. What is answered while heart does not run waits for it.
+    /// Sends one round of pings. A stalled node sends its next round when it resumes.
     pub(crate) fn ping(&mut self, index: usize, life: u64) {
         let node = &self.nodes[index];
         if node.life != life || node.core.is_none() {
@@ -46,7 +45,7 @@ impl World {
         }
     }
 
-    /// They are behind the first network.
+    /// Does the ping node answer this node? Ping nodes are on the first network.
     pub(crate) fn host_answers(&self, host: usize, index: usize) -> bool {
         let there =
             self.hosts.get(host).is_some_and(|h| h.down == 0 && h.cut.get(index).is_none_or(|causes| *causes == 0));
@@ -65,7 +64,7 @@ impl World {
         }
     }
 
-    /// All of them answer everybody.
+    /// Repairs all faults of ping nodes.
     pub(crate) fn hosts_mend(&mut self) {
         self.hosts.iter_mut().for_each(|host| *host = Host::default());
     }

@@ -1,5 +1,4 @@
-//! Many seeds, on several threads, until one fails or all are through.
-//! Not here: what a seed does (run.rs).
+//! Runs many seeds on several threads, until one fails or all have passed.
 
 use crate::clock::SECOND;
 use crate::fault::{Fault, Injected};
@@ -11,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// What a hunt has seen so far.
+/// The accumulated results of a search.
 #[derive(Debug, Default)]
 pub struct Bag {
     pub seeds: u64,
@@ -22,34 +21,34 @@ pub struct Bag {
     pub failed: BTreeMap<u64, Violation>,
 }
 
-/// Which seeds, and how.
+/// The parameters of a search.
 #[derive(Debug, Clone, Copy)]
 pub struct Hunt {
-    /// What a seed is played by.
+    /// The function that runs one seed.
     pub run: fn(u64, bool) -> Report,
     pub from: u64,
     pub seeds: u64,
-    /// Threads.
+    /// The number of threads.
     pub jobs: usize,
-    /// After that time no seed is begun.
+    /// No further seed is started after this time.
     pub limit: Option<Duration>,
-    /// Otherwise no later seed is begun after one that failed.
+    /// Continue after a seed has failed.
     pub all: bool,
 }
 
-/// What a hunt tells while it goes on.
+/// A report during a search.
 #[derive(Debug)]
 pub enum News<'a> {
-    /// Every few seconds, and at the end.
+    /// The results and the elapsed time, reported every few seconds and at the end.
     Progress(&'a Bag, Duration),
-    /// At once, so that a hunt of hours which is ended early has not been for nothing.
+    /// A failed seed, reported at once so that an interrupted search loses nothing.
     Failed(u64, &'a Violation),
 }
 
-/// Between two lines of progress.
+/// The interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Runs them, and tells how it goes.
+/// Runs the seeds, and reports progress and failures to `tell`.
 pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
     let begun = Instant::now();
     let next = AtomicU64::new(which.from);
@@ -93,7 +92,7 @@ pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
     bag
 }
 
-/// The line of progress.
+/// Formats a progress report.
 pub fn line(bag: &Bag, taken: Duration) -> String {
     let seconds = taken.as_secs_f64().max(0.001);
     let simulated = bag.simulated_ns as f64 / SECOND as f64;

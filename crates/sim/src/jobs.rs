@@ -1,5 +1,5 @@
-//! Hands and its agents: jobs that take time, fail or hang, hands that dies, hands that outlives its heart.
-//! Not here: who wants the jobs (systole-core).
+//! The simulated hands process and its agents: jobs that take time, fail or hang, and the death of either daemon
+//! process.
 
 use crate::acting::{Kept, Right};
 use crate::agents::{Resource, warm};
@@ -46,7 +46,7 @@ impl World {
         let manners = resource.manners;
         let moves = job.kind == JobKind::Yield || job.kind == JobKind::Start && resource.is_ready();
         let span = match (manners.hangs, manners.slow) {
-            // Nothing but the address, for which no agent runs.
+            // Only the address moves, which needs no agent.
             _ if moves && self.is_warm(group) => self.duration(1, 3),
             (1.., _) => LIMIT_NS,
             (0, 1..) => self.duration(3000, 15_000),
@@ -76,7 +76,7 @@ impl World {
 
     fn cancelled(&mut self, index: usize, group: usize, id: JobId) {
         let group = self.nodes[index].settings.groups[group].id;
-        // The core drains its outputs just now; it hears of this in the next moment, as over the bridge.
+        // The core is being polled, so it receives this afterwards, as it would over the bridge.
         let life = self.nodes[index].hands_life;
         self.late.push((index, life, Input::JobDone { id, group, outcome: Outcome::Cancelled }));
     }
@@ -110,7 +110,7 @@ impl World {
                     JobKind::Announce => Outcome::Done,
                 }
             }
-            // An announcement goes beside everything else; jobs that were given up have no end.
+            // Announcements and cancelled jobs report no result.
             _ => return,
         };
         if outcome == Outcome::Found(Condition::Running) {
@@ -118,7 +118,7 @@ impl World {
         }
         if outcome == Outcome::Done {
             self.service_runs(index, group, id);
-            // When watching resumes, it finds what died meanwhile.
+            // Monitoring resumes, and finds any service that died during the job.
             self.notice(index, group);
         }
         self.tell(|w| format!("{}: job on group {group} ends: {outcome:?}", w.nodes[index].name));
@@ -126,7 +126,7 @@ impl World {
         self.input(index, Input::JobDone { id, group: id_of, outcome });
     }
 
-    /// A new hands looks at everything, as soon as no older one is left.
+    /// Starts a hands process. It inspects all groups once its predecessor has finished.
     pub(crate) fn hands_begin(&mut self, index: usize) {
         let look = self.duration(10, 300);
         let node = &self.nodes[index];
@@ -140,14 +140,14 @@ impl World {
         if node.core.is_none() || (node.life, node.hands_life) != (life, hands_life) {
             return;
         }
-        // On a machine that stood still both are late, in whatever order.
+        // After a freeze, the old process's release and the new one's start may be due in either order.
         self.released(index, hands_life);
         let node = &mut self.nodes[index];
         node.hands_up = true;
-        // What the previous hands withheld is simply not there.
+        // The new process does not know of addresses that its predecessor withheld.
         node.resources.iter_mut().filter(|resource| resource.withheld).for_each(Resource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
-        // What is left of the earlier right, in whole seconds as the kernel counts them.
+        // The remaining lifetime of an address, in whole seconds as the kernel reports it.
         let left = |right: Right| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
         let lasts = |r: &Resource| match (seen(r), r.right.and_then(left)) {
             (Condition::Running, Some(for_s @ 1..)) if r.holds => Condition::Lasts { for_s },
@@ -160,8 +160,8 @@ impl World {
             _ => None,
         };
         watch.leftovers = found.iter().filter_map(|(id, condition)| Some((*id, until(condition)?))).collect();
-        self.tell(|w| format!("{}: hands is up, finds {found:?}", w.nodes[index].name));
-        // What could not be written at the start is tried again.
+        self.trace_line(true, |w| format!("{}: hands is up, finds {found:?}", w.nodes[index].name));
+        // Retry a write of the generation that failed at start-up.
         if let Some(generation) =
             self.nodes[index].generation_in_force().filter(|g| *g > self.nodes[index].disk.generation)
         {
@@ -175,7 +175,7 @@ impl World {
         self.watch_again(index);
     }
 
-    /// Hands dies; what runs goes on running, agents at work die in the middle.
+    /// Kills the hands process and its running agents. Services keep running.
     pub fn kill_hands(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         if node.core.is_none() || !node.hands_up {
@@ -192,8 +192,8 @@ impl World {
         self.hands_begin(index);
     }
 
-    /// Heart is gone: the services are stopped, each within its limit, and then its address, which goes earlier when its
-    /// right ends.
+    /// Releases everything after the heart process has died: first the services, each within its timeout, then the
+    /// addresses, unless they have expired by then.
     pub(crate) fn hands_release(&mut self, index: usize) {
         let mut longest = 0;
         for group in 0..self.nodes[index].resources.len() {
@@ -232,27 +232,27 @@ impl World {
         }
     }
 
-    /// Hands says what heart has left with it.
+    /// Sends the shutdown messages that the heart process prepared.
     fn say_last_words(&mut self, index: usize, words: &[Message]) {
-        self.tell(|w| format!("{}: hands says that everything is released", w.nodes[index].name));
+        self.tell(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
         let forgot = self.oracle.is_forgetful(index);
         for message in words {
             self.oracle.said(index, message, None, self.now);
             self.send(index, message);
         }
         if forgot {
-            // That its last life said something new gives its next one nothing back.
+            // A new message from the old incarnation does not restore the lost state for the next one.
             self.oracle.forgets(index, self.now);
         }
     }
 }
 
-/// What hands sees: the address for itself, services by the word of their agents.
+/// Returns the result of an inspection, which sees the address directly but relies on agents for services.
 fn seen(resource: &Resource) -> Condition {
     if resource.down.is_some() && resource.told != resource.down && resource.manners.service_hangs > 0 && resource.holds
     {
-        // It is there; that it does not answer shows later. Hands checks the answer at once only
-        // for a service that has failed.
+        // A hung service looks as if it runs. An inspection includes the health check only for a service that has
+        // already failed.
         return Condition::Running;
     }
     if resource.manners.status_lies > 0 && resource.found == Condition::Running {
@@ -263,7 +263,7 @@ fn seen(resource: &Resource) -> Condition {
 
 fn end_start(resource: &mut Resource) -> Outcome {
     if resource.manners.start_fails == 0 && resource.manners.hangs == 0 {
-        // The address is ours and is there; what an agent says of its service is believed.
+        // The address is up in any case. The agent's report about the service is believed.
         resource.lied = resource.manners.start_lies > 0;
         (resource.down, resource.warm) = (None, !resource.lied);
         resource.found = if resource.lied { Condition::Partial } else { Condition::Running };
@@ -281,7 +281,7 @@ pub(crate) fn end_stop(resource: &mut Resource) -> Outcome {
     }
     if resource.manners.stop_fails > 0 || resource.manners.hangs > 0 {
         resource.found = Condition::Partial;
-        return Outcome::Stuck { why: "apache2: does not stop".into() };
+        return Outcome::Stuck { why: "apache2: failed to stop".into() };
     }
     (resource.holds, resource.found, resource.down) = (false, Condition::Stopped, None);
     (resource.warm, resource.withheld) = (false, false);

@@ -1,5 +1,4 @@
-//! The applications whose leader a group follows (`follow=`): which node leads, and what hands is told there.
-//! Not here: what the cores make of it, and whether that was right (oracle/led.rs).
+//! Simulated applications whose leader a group follows (`follow=`), and the leader checks of the hands process.
 
 use crate::acting::count_cause;
 use crate::clock::{MS, SECOND};
@@ -7,20 +6,20 @@ use crate::run::nanos;
 use crate::world::{Happening, World};
 use systole_core::{Input, Lead, NodeName};
 
-/// Hands asks so often.
+/// The interval of the leader check.
 pub(crate) const PERIOD: u64 = SECOND;
-/// Between the end of one leader and the beginning of the next, where somebody moves it.
+/// The time without a leader during a switchover.
 const SWITCH: u64 = 500 * MS;
 
-/// One application, a node each.
+/// The leader election of an application that runs on every node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Leader {
     node: Option<usize>,
-    /// The number of active faults that prevent an election: the voters do not hear each other.
+    /// The number of active faults that prevent an election.
     none: u32,
-    /// For each node, the number of active faults that silence the page there.
+    /// For each node, the number of active faults that keep its leader check from responding.
     mute: Vec<u32>,
-    /// The number of the choice under way; an older one has been overtaken.
+    /// The number of the current election. Results of older ones are ignored.
     choice: u64,
 }
 
@@ -34,7 +33,7 @@ impl World {
         (0..self.plan.groups().len()).filter(|group| self.follows(*group)).collect()
     }
 
-    /// Does the application lead there?
+    /// Is this node the application's leader?
     pub(crate) fn leads(&self, index: usize, group: usize) -> bool {
         self.leaders[group].node == Some(index)
     }
@@ -49,7 +48,7 @@ impl World {
         nanos(self.plan.timing().deadtime()) / 4
     }
 
-    /// Machines come and go: what has no leader gets one.
+    /// Starts an election for each application that has no working leader.
     pub(crate) fn leaders_change(&mut self) {
         for group in self.following() {
             let works = self.leaders[group].node.is_some_and(|node| self.may_lead(node, group));
@@ -67,7 +66,7 @@ impl World {
         reached && self.nodes[index].view.powered && self.nodes[index].frozen.is_none()
     }
 
-    /// After that time it leads there, or where it can; until then nowhere.
+    /// Removes the leader, and elects `to` or another eligible node after a delay.
     fn choose(&mut self, group: usize, to: Option<usize>, after: u64) {
         let leader = &mut self.leaders[group];
         leader.node = None;
@@ -76,7 +75,7 @@ impl World {
         self.push(self.now + after, Happening::Leads { group, to, choice });
     }
 
-    /// Somebody moves it, as by `patronictl switchover`.
+    /// Moves the leader, as `patronictl switchover` does.
     pub(crate) fn switch_over(&mut self, group: usize, to: usize) {
         if self.follows(group) && self.leaders[group].node.is_some_and(|node| node != to) && self.may_lead(to, group) {
             self.choose(group, Some(to), SWITCH);
@@ -99,7 +98,7 @@ impl World {
         });
     }
 
-    /// Nobody can be chosen, or somebody can again.
+    /// Starts or ends a fault that prevents elections.
     pub(crate) fn leaderless(&mut self, group: usize, on: bool) {
         count_cause(&mut self.leaders[group].none, on);
         if on {
@@ -109,7 +108,7 @@ impl World {
         }
     }
 
-    /// Its page answers nothing there.
+    /// Starts or ends a fault that keeps the leader check on a node from responding.
     pub(crate) fn mute(&mut self, index: usize, group: usize, on: bool) {
         let count = self.nodes.len();
         let mute = &mut self.leaders[group].mute;
@@ -117,7 +116,7 @@ impl World {
         count_cause(&mut mute[index], on);
     }
 
-    /// All pages answer, and everything can have a leader.
+    /// Repairs all faults of elections and leader checks.
     pub(crate) fn leaders_mend(&mut self) {
         for group in self.following() {
             (self.leaders[group].mute, self.leaders[group].none) = (Vec::new(), 0);
@@ -125,7 +124,7 @@ impl World {
         self.leaders_change();
     }
 
-    /// A new hands asks at once, and then each second.
+    /// Starts the periodic leader checks of a new hands process.
     pub(crate) fn pages_begin(&mut self, index: usize) {
         self.nodes[index].led.fill(None);
         if !self.following().is_empty() && !self.nodes[index].old {
@@ -143,7 +142,7 @@ impl World {
         }
     }
 
-    /// Does the core of that node know what its pages say?
+    /// Does the core of this node have the current results of its leader checks?
     pub(crate) fn has_reported_leaders(&self, index: usize) -> bool {
         self.following().into_iter().all(|group| self.nodes[index].led[group] == Some(self.page_says(index, group)))
     }
@@ -157,7 +156,12 @@ impl World {
             let lead = self.page_says(index, group);
             if self.nodes[index].led[group].replace(lead) != Some(lead) {
                 let id = self.plan.groups()[group].id;
-                self.input(index, Input::Followed { group: id, lead, said: format!("its page says {lead:?}") });
+                let said = match lead {
+                    Lead::Here => "this node is the leader",
+                    Lead::NotHere => "this node is not the leader",
+                    Lead::Unclear => "the leader check gets no response",
+                };
+                self.input(index, Input::Followed { group: id, lead, said: said.into() });
             }
         }
     }

@@ -1,6 +1,8 @@
-//! systole-sim: whole clusters in one thread, with virtual time, from one seed.
-//! Here live the world (nodes, wires, agents, misfortune) and its judge. Not here: decisions; the cores and the encoder
-//! are the shipped ones, used by their public faces only.
+//! A deterministic simulator of whole clusters, in one thread and in virtual time.
+//!
+//! The real core, encoder and decoder run through their public interfaces. This crate supplies the world around them
+//! (nodes, links, agents and faults), and an oracle that checks invariants after every event. It runs random seeds, the
+//! scenarios, `systole rehearse` and `systole plan`.
 #![forbid(unsafe_code)]
 
 mod acting;

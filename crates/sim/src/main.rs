@@ -1,7 +1,7 @@
-//! The command line of the simulator: `run` tells one seed, `hunt` looks for one that fails, `kept` plays those that have
-//! failed once, `scopes` goes through all that can become of the first frames of every situation, `figure` measures how
-//! fast all this is.
-//! Not here: simulating.
+//! The simulator's command line.
+//!
+//! `run` simulates one seed, `hunt` searches for a failing one, `kept` runs the regression seeds, `shrink` minimises a
+//! failure, `scopes` searches small situations exhaustively, and `figure` measures the simulator's speed.
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
@@ -20,11 +20,11 @@ const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--p
        systole-sim figure
        systole-sim record SEED NODE DIR
        systole-sim replay FILE";
-/// Without --verbose only the end of the story of a seed that failed is told.
+/// The number of trace lines shown for a failed seed without `--verbose`.
 const LAST_LINES: usize = 40;
 
 type Run = fn(u64, bool) -> systole_sim::Report;
-/// Seeds other than the usual ones.
+/// The options that select a specialised generator.
 const KINDS: [(&str, Run); 5] = [
     ("--harmless", systole_sim::run_harmless),
     ("--pulse", systole_sim::run_pulse),
@@ -65,7 +65,7 @@ fn main() -> ExitCode {
     let values = match numbers(&options, known) {
         Ok(values) => values,
         Err(words) => {
-            eprintln!("systole-sim: {words} is not understood\n{USAGE}");
+            eprintln!("systole-sim: invalid option: {}\n{USAGE}", words.join(" "));
             return ExitCode::from(2);
         }
     };
@@ -92,16 +92,17 @@ fn main() -> ExitCode {
     }
 }
 
-/// The value of each option. The error is the pair of words that is none.
-fn numbers<'a>(options: &[&'a str], known: &[&str]) -> Result<BTreeMap<&'a str, u64>, String> {
+/// Parses options that take a number.
+/// Returns the first invalid option and its value as the error.
+fn numbers<'a>(options: &'a [&'a str], known: &[&str]) -> Result<BTreeMap<&'a str, u64>, &'a [&'a str]> {
     let read = |pair: &[&'a str]| match pair {
         [name, value] if known.contains(name) => Some((*name, value.parse().ok()?)),
         _ => None,
     };
-    options.chunks(2).map(|pair| read(pair).ok_or_else(|| pair.join(" "))).collect()
+    options.chunks(2).map(|pair| read(pair).ok_or(pair)).collect()
 }
 
-/// By the time on a processor, so that a busy machine may measure too.
+/// Prints the simulator's speed. It is measured in CPU time, so that other load matters little.
 fn figure() -> ExitCode {
     for (what, serial) in [("two LANs", false), ("a LAN and a serial line", true)] {
         match systole_sim::figure::quiet(serial) {
@@ -115,7 +116,7 @@ fn figure() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Situations by themselves, so that several are gone through at once.
+/// Explores all situations, several at a time.
 fn scopes(stride: usize, jobs: usize) -> ExitCode {
     let situations = Situation::all();
     let (next, failed, cases) = (AtomicUsize::new(0), AtomicBool::new(false), AtomicU64::new(0));
@@ -150,7 +151,7 @@ fn tell(report: &systole_sim::Report, verbose: bool) -> ExitCode {
     let seed = report.seed;
     let skipped = if verbose { 0 } else { report.story.len().saturating_sub(LAST_LINES) };
     if verbose || report.violation.is_some() {
-        report.story.iter().skip(skipped).for_each(|line| println!("{line}"));
+        report.story.iter().skip(skipped).for_each(|line| println!("{}", line.text));
     }
     println!("faults: {}", report.injected);
     println!("{}", report.totals);
@@ -160,7 +161,7 @@ fn tell(report: &systole_sim::Report, verbose: bool) -> ExitCode {
             ExitCode::FAILURE
         }
         None => {
-            println!("seed {seed}: no rule broken in {} s", report.simulated_ns / 1_000_000_000);
+            println!("seed {seed}: no invariant broken in {} s", report.simulated_ns / 1_000_000_000);
             ExitCode::SUCCESS
         }
     }
@@ -168,19 +169,20 @@ fn tell(report: &systole_sim::Report, verbose: bool) -> ExitCode {
 
 fn play_kept() -> ExitCode {
     let mut failed = ExitCode::SUCCESS;
-    for (seed, why) in KEPT {
+    let seeds: Vec<_> = KEPT.iter().flat_map(|(seeds, why)| seeds.iter().map(move |seed| (seed, why))).collect();
+    for &(seed, why) in &seeds {
         if let Some(violation) = systole_sim::run(*seed, false).violation {
             println!("seed {seed}: {violation}\nkept because of: {why}");
             failed = ExitCode::FAILURE;
         }
     }
-    println!("{} seeds that have failed once", KEPT.len());
+    println!("{} regression seeds", seeds.len());
     failed
 }
 
 fn shorten(seed: u64) -> ExitCode {
     let Some(shrunk) = systole_sim::shrink::shrink(&systole_sim::draw(seed)) else {
-        println!("seed {seed} breaks no rule");
+        println!("seed {seed} breaks no invariant");
         return ExitCode::SUCCESS;
     };
     println!("{}\nseed {seed}: {}", systole_sim::shrink::tell(&shrunk), shrunk.violation);

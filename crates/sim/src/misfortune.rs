@@ -1,5 +1,8 @@
-//! What goes wrong, and when: a seed chooses among the faults that it allows. The choice knows nothing of how it goes.
-//! Not here: what an act means (acting.rs).
+//! Generates a random script from a seed. The script is fixed before the run, and does not depend on the cluster's
+//! behaviour.
+//!
+//! Several families of faults use a random generator of their own, so that changing one leaves the rest of a seed's
+//! script unchanged.
 
 mod data;
 mod half_broken;
@@ -22,7 +25,7 @@ use systole_core::{Ask, Which};
 
 const WORDS: [Which; 4] = [Which::All, Which::Local, Which::Foreign, Which::Failback];
 
-/// The script of a seed: a quarter of an hour, more or less.
+/// Generates the script of a seed, which lasts about 15 simulated minutes.
 pub fn draw(seed: u64) -> Script {
     let mut random = Random::new(seed);
     let plan = Plan::drawn(&mut random);
@@ -38,7 +41,7 @@ pub fn draw(seed: u64) -> Script {
     for _ in 0..40 + random.below(70) {
         let place = random.index(allowed.len());
         if let Some(act) = allowed.get(place).and_then(|fault| misfortune(&mut random, &plan, *fault)) {
-            // State that is harmed shows at a start.
+            // Damaged state takes effect only at a start, so a reboot follows.
             let follows = match act {
                 Act::Harm { node, .. } => Some(Act::PowerCut { node, back_ms: Some(1000 + random.below(20_000)) }),
                 _ => None,
@@ -63,8 +66,7 @@ pub fn draw(seed: u64) -> Script {
     Script { dice, plan, acts, ending: Ending::Mended }
 }
 
-/// A quarter of all clusters ping hosts, which fall silent for all nodes or for one of them (N12). By dice of their own: the
-/// others are what they were before there were any.
+/// Gives a quarter of all clusters ping nodes, which stop answering one node or all of them.
 fn with_hosts(seed: u64, mut plan: Plan, acts: &mut Vec<Step>) -> Plan {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7069_6e67);
     if !random.chance(250) {
@@ -85,8 +87,8 @@ fn with_hosts(seed: u64, mut plan: Plan, acts: &mut Vec<Step>) -> Plan {
     plan
 }
 
-/// Misfortunes come in rows: in a quarter of all runs a service is killed again and again, often together with what is
-/// started in its place, on one node and then on the next, and a machine loses its power in between. By dice of their own.
+/// Adds a series of failures to a quarter of all runs: a service crashes repeatedly and often fails to restart, on one
+/// node after another, with power failures in between.
 fn fails_in_a_row(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x726f_7773);
     if !random.chance(250) {
@@ -115,8 +117,8 @@ fn fails_in_a_row(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     acts.sort_by_key(|step| step.at_ms);
 }
 
-/// In a fifth of all runs a machine that is cut off begins a former life anew, mostly an early one, as there the others had
-/// least. By dice of their own too.
+/// Reverts an isolated node in a fifth of all runs. This mostly happens early, when the recorded responses show the
+/// peers holding the fewest groups.
 fn begins_anew(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x616e_6577);
     if !random.chance(200) {
@@ -130,8 +132,7 @@ fn begins_anew(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     acts.sort_by_key(|step| step.at_ms);
 }
 
-/// In a third of all runs ports of a switch go silent with their lights on, the router does, and null-modems are pulled or have
-/// a bad contact. By dice of their own too.
+/// Adds blocked switch ports, a dead router, and unplugged or loose serial cables to a third of all runs.
 fn goes_silent(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x706f_7274);
     if !random.chance(333) {
@@ -152,8 +153,7 @@ fn goes_silent(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     acts.sort_by_key(|step| step.at_ms);
 }
 
-/// In a sixth of all runs somebody wants nothing to move for a while; now and then he is done before that is over, or needs
-/// longer. By dice of their own too.
+/// Adds maintenance to a sixth of all runs. It is sometimes extended or ended early.
 fn works_in_peace(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x7065_6163);
     if !random.chance(167) {
@@ -174,8 +174,8 @@ fn works_in_peace(seed: u64, plan: &Plan, acts: &mut Vec<Step>) {
     acts.sort_by_key(|step| step.at_ms);
 }
 
-/// In an eighth of all clusters a group follows the leader of an application, which moves, is missing, or cannot be asked for. By
-/// dice of their own too.
+/// Makes a group follow an application's leader in an eighth of all clusters. The leader moves or is missing, or its
+/// check does not respond.
 fn with_leaders(seed: u64, mut plan: Plan, acts: &mut Vec<Step>) -> Plan {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x6c65_6164);
     if !random.chance(125) {
@@ -198,7 +198,7 @@ fn with_leaders(seed: u64, mut plan: Plan, acts: &mut Vec<Step>) -> Plan {
     plan
 }
 
-/// These are not drawn with the others.
+/// The faults that have a random generator of their own.
 const OWN_DICE: [Fault; 8] = [
     Fault::Anew,
     Fault::Port,
@@ -209,7 +209,8 @@ const OWN_DICE: [Fault; 8] = [
     Fault::Mute,
     Fault::Witness,
 ];
-/// Drawn by dice of their own, or chosen with the cluster; the first two need a cable.
+/// The faults that `misfortune` skips: they are generated elsewhere or belong to the plan. The first two are skipped
+/// only on serial links.
 const ELSEWHERE: [Fault; 13] = [
     Fault::Carrier,
     Fault::Flapping,
@@ -226,13 +227,13 @@ const ELSEWHERE: [Fault; 13] = [
     Fault::Witness,
 ];
 
-/// One misfortune of that kind; none if this cluster cannot have it.
+/// Generates one fault of this kind, or `None` if it does not apply to the cluster.
 fn misfortune(random: &mut Random, plan: &Plan, fault: Fault) -> Option<Act> {
     let node = random.index(plan.count());
     let other = (node + 1 + random.index(plan.count() - 1)) % plan.count();
     let group = random.index(plan.groups().len());
     let link = random.index(plan.links.len());
-    // A single medium that loses much cannot be told from death.
+    // Heavy loss on a single link is indistinguishable from a dead node.
     let strength = 1 + random.below(if plan.links.len() > 1 { 300 } else { 20 });
     let agent = |misdeed| Trouble::Agent { misdeed, node, group };
     let trouble = match fault {
@@ -277,7 +278,7 @@ fn misfortune(random: &mut Random, plan: &Plan, fault: Fault) -> Option<Act> {
         _ => return Some(moment(random, plan, fault, (node, other, group))),
     };
     let ms = match fault {
-        // Once, or again and again.
+        // A duration of 1 ms makes the service fail once instead of repeatedly.
         Fault::ServiceDies | Fault::ServiceHangs if random.chance(500) => 1,
         Fault::Burst => 300 + random.below(1700),
         Fault::Carrier => 10 + random.below(20_000),
@@ -288,7 +289,7 @@ fn misfortune(random: &mut Random, plan: &Plan, fault: Fault) -> Option<Act> {
     Some(Act::Trouble { trouble, ms: Some(ms) })
 }
 
-/// A misfortune that does not last, or whose end is part of it.
+/// Generates a fault that is instantaneous or includes its own end.
 fn moment(random: &mut Random, plan: &Plan, fault: Fault, (node, other, group): (usize, usize, usize)) -> Act {
     match fault {
         Fault::HeartKilled => Act::KillHeart { node },
@@ -297,7 +298,8 @@ fn moment(random: &mut Random, plan: &Plan, fault: Fault, (node, other, group): 
         Fault::Pause => Act::Pause { node, ms: 50 + random.below(30_000) },
         Fault::PauseAll => Act::PauseAll { ms: 50 + random.below(30_000) },
         Fault::Freeze | Fault::Suspend => {
-            // Half of them are spread over all orders of magnitude, down to those that a pulse just notices.
+            // Half of all freezes are spread over every order of magnitude, down to those that the host probe barely
+            // detects.
             let drawn = random.below(60_000);
             Act::Freeze { node, ms: 50 + (drawn >> (drawn % 16).saturating_sub(7)), told: fault == Fault::Suspend }
         }

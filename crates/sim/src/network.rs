@@ -1,5 +1,4 @@
-//! The wires: frames go through the real encoder, then through misfortune, then through the real decoder.
-//! Not here: which misfortune (misfortune.rs).
+//! The simulated links. Frames pass through the real encoder, the active faults, and the real decoder.
 
 use crate::clock::MS;
 use crate::node::Waiting;
@@ -10,7 +9,7 @@ use crate::world::{Happening, World};
 use systole_core::{Body, Input, LinkName, Message};
 use systole_wire::{Keys, Method, Stamp, message};
 
-/// What the attacker has recorded.
+/// The number of frames that the attacker keeps for replays.
 const RECORDED_MAX: usize = 400;
 
 /// Kind of a link.
@@ -27,13 +26,13 @@ pub enum Medium {
 pub(crate) struct Wire {
     /// The number of active faults that cut it.
     pub(crate) cut: u32,
-    /// The number of active faults that drop beats and nothing else.
+    /// The number of active faults that drop only heartbeats.
     pub(crate) filtered: u32,
-    /// When it was cut or filtered last.
+    /// When a cut or a filter last began or ended.
     pub(crate) cut_at: Option<u64>,
-    /// When it was cut or mended last, for everything.
+    /// When a cut of all traffic last began or ended.
     pub(crate) broken_at: Option<u64>,
-    /// A LAN in order delivers nothing before.
+    /// The earliest next delivery, on a LAN that preserves order.
     busy_until: u64,
     serial: Line,
 }
@@ -46,7 +45,7 @@ impl Wire {
     }
 }
 
-/// What all wires suffer from; per mille and milliseconds.
+/// The faults that affect all links. Rates are per mille.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Weather {
     pub(crate) loss: u64,
@@ -59,21 +58,21 @@ pub(crate) struct Weather {
 }
 
 impl Weather {
-    /// Frames in a thousand that do not arrive in time: what comes very late is as good as lost.
+    /// Returns the frames per thousand that do not arrive in time. A very late frame counts as lost.
     pub(crate) fn lost(&self) -> u64 {
         self.loss + self.corrupt + self.tail + self.reorder
     }
 }
 
-/// What becomes of a message on its way to one node, on all links alike.
+/// The fate of a message to one node, which is the same on all links.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Fate {
     #[default]
     Arrives,
     Lost,
-    /// A keepalive later.
+    /// The message arrives one keepalive late.
     Late,
-    /// In time, and a keepalive later again.
+    /// The message arrives on time, and again one keepalive later.
     Twice,
 }
 
@@ -83,21 +82,21 @@ pub(crate) struct Recorded {
     pub(crate) from: usize,
     pub(crate) link: usize,
     pub(crate) parcel: Parcel,
-    /// Nobody can have heard it.
+    /// No node could receive the original.
     pub(crate) unheard: bool,
 }
 
-/// The keys of every simulated cluster; crc is what happens when there could be none.
+/// Returns the keys of every simulated cluster. The CRC fallback only avoids a panic.
 pub(crate) fn keys() -> Keys {
     Keys::new(1, [(1, Method::Sha1, b"simulated".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
 }
 
-/// What a node has whose file was not copied.
+/// Returns the keys of a node whose authkeys differs from the others'.
 pub(crate) fn wrong_keys() -> Keys {
     Keys::new(1, [(1, Method::Sha1, b"another one".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
 }
 
-/// What somebody has who has no key of this cluster, whatever key a node has.
+/// Returns an attacker's keys, which match those of no node.
 pub(crate) fn strange_keys() -> Keys {
     Keys::new(1, [(1, Method::Sha1, b"a guess".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
 }
@@ -108,7 +107,7 @@ impl World {
         &mut self.wires[(from * count + to) * self.links.len() + link]
     }
 
-    /// Cuts or mends one direction of one link between two nodes.
+    /// Cuts or restores one direction of one link between two nodes.
     pub(crate) fn cut(&mut self, from: usize, to: usize, link: usize, on: bool) {
         let now = self.now;
         let wire = self.wire(from, to, link);
@@ -116,7 +115,7 @@ impl World {
         (wire.cut_at, wire.broken_at) = (Some(now), Some(now));
     }
 
-    /// Keeps the beats of one direction of one link from passing, or no longer.
+    /// Starts or stops dropping heartbeats in one direction of one link.
     pub(crate) fn filter(&mut self, from: usize, to: usize, link: usize, on: bool) {
         let now = self.now;
         let wire = self.wire(from, to, link);
@@ -124,14 +123,14 @@ impl World {
         wire.cut_at = Some(now);
     }
 
-    /// Can beats pass in that direction?
+    /// Can heartbeats pass in this direction?
     pub(crate) fn passes(&mut self, from: usize, to: usize, link: usize) -> bool {
         let wire = self.wire(from, to, link);
         let whole = wire.cut == 0 && wire.filtered == 0;
         whole && self.nodes[from].pulled[link] == 0 && self.nodes[to].pulled[link] == 0
     }
 
-    /// Sends on all links to all others.
+    /// Sends a message to all peers on all links.
     pub(crate) fn send(&mut self, from: usize, said: &Message) {
         self.said_last[from] = Some(said.clone());
         self.play_answers(from, said);
@@ -209,7 +208,8 @@ impl World {
         self.push(now + delay, Happening::Arrive { from, to, link, parcel });
     }
 
-    /// What some frames wait beyond all others: one to three beats, or by a heavy tail up to eight seconds.
+    /// Draws the extra delay of a frame: one to three keepalives if reordered, or up to eight seconds from a
+    /// heavy-tailed distribution.
     fn extra_delay(&mut self, weather: Weather) -> u64 {
         if weather.reorder > 0 && self.random.chance(weather.reorder) {
             return self.keepalive_ns() + self.random.below(2 * self.keepalive_ns());
@@ -221,7 +221,7 @@ impl World {
         0
     }
 
-    /// Not before what was sent earlier.
+    /// Extends a delay so that the frame does not overtake earlier ones.
     fn in_turn(&mut self, from: usize, to: usize, link: usize, delay: u64) -> u64 {
         let now = self.now;
         let wire = self.wire(from, to, link);
@@ -229,12 +229,12 @@ impl World {
         wire.busy_until - now
     }
 
-    /// For each node what becomes of the next message to it, on all links; nothing where all is as usual.
+    /// Returns the fate of the next message for each receiver. Empty outside an exhaustive search.
     fn fates_of_next(&mut self, from: usize) -> Vec<Fate> {
         if self.fates.is_empty() {
             return Vec::new();
         }
-        // Silence that was made here can be taken for death by anybody.
+        // Any node may mistake these losses for a dead peer.
         self.lossy_at = Some(self.now);
         let reached = |to: usize| to != from && self.nodes[to].core.is_some();
         let reached: Vec<bool> = (0..self.nodes.len()).map(reached).collect();
@@ -242,7 +242,7 @@ impl World {
         reached.into_iter().map(&mut next).collect()
     }
 
-    /// One to four bytes are changed; on a serial line bytes also vanish and appear.
+    /// Changes one to four bytes. On a serial link, bytes may also be dropped or inserted.
     fn damage(&mut self, bytes: &mut Vec<u8>, is_serial: bool) {
         for _ in 0..=self.random.below(4) {
             let place = self.random.index(bytes.len());
@@ -259,7 +259,7 @@ impl World {
         }
     }
 
-    /// Bytes reach a machine. A dead heart hears nothing; one that does not run hears it later.
+    /// Delivers a frame to a host. A stalled heart process reads it when it resumes.
     pub(crate) fn arrive(&mut self, from: usize, to: usize, link: usize, parcel: Parcel) {
         let now = self.now;
         let parcel = self.wire(from, to, link).serial.brings(parcel, now);
@@ -277,7 +277,7 @@ impl World {
         self.hear((from, to), link, &parcel, self.now);
     }
 
-    /// No daemon is there: the kernel says so, if there is one, and if it was asked by unicast.
+    /// Sends ICMP port unreachable for a unicast frame to a running host without a daemon.
     fn refuse_unheard(&mut self, from: usize, to: usize, link: usize) {
         let there = self.nodes[to].refuses_from.is_some_and(|at| at <= self.now);
         let lan = self.plan.refuses && self.links[link].1 == Medium::Lan;
@@ -291,7 +291,7 @@ impl World {
         }
     }
 
-    /// Heart reads what reached its machine at that time.
+    /// Decodes a frame that reached the host at the time `at`, and passes it to the core.
     pub(crate) fn hear(&mut self, (from, to): (usize, usize), link: usize, parcel: &Parcel, at: u64) {
         let keys = self.keys_of(to);
         match self.links[link].1 {

@@ -1,5 +1,4 @@
-//! One machine: its disk, its clock, heart with the shipped core, hands with the agents.
-//! Not here: what happens to it (world.rs, jobs.rs, network.rs).
+//! The state of one simulated node: its disk, its clock, and both daemon processes.
 
 use crate::agents::Resource;
 use crate::brain::Brain;
@@ -12,20 +11,20 @@ use systole_core::right::Records;
 use systole_core::{Agreed, Generation, GroupId, Input, Lead, Message, Moment, NodeName, Pause, Sequence, Settings};
 use systole_wire::TextStream;
 
-/// What survives a power cut.
+/// The persistent state, which survives a power failure.
 #[derive(Debug, Clone, Default)]
 pub struct Disk {
-    /// Byte of which the identity is made.
+    /// The byte that is repeated to form the node's UUID.
     pub identity: u8,
     pub generation: u64,
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
-    /// What is known of a maintenance, and the wall clock when that was written, in seconds.
+    /// The maintenance record, and the wall-clock second at which it was written.
     pub pause: Option<(Pause, u64)>,
     pub agreed: Option<Agreed>,
     pub rights: Records,
 }
 
-/// How its disk misbehaves, as counts of active faults.
+/// The faults of a disk, as counts of active faults.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct DiskManners {
     pub(crate) full: u32,
@@ -33,15 +32,15 @@ pub(crate) struct DiskManners {
     pub(crate) hangs: u32,
     /// The number of coming writes that fail.
     pub(crate) sync_fails: u32,
-    /// The present life could not be written at its start.
+    /// The current generation could not be persisted at start-up.
     pub(crate) unwritten: bool,
 }
 
-/// What waits for a heart that does not run.
+/// An input that waits for a stalled heart process.
 #[derive(Debug, Clone)]
 pub(crate) enum Waiting {
     Input(Input),
-    /// With the time at which they reached the machine.
+    /// A frame, with the time at which it reached the host.
     Parcel {
         at: u64,
         from: usize,
@@ -55,90 +54,90 @@ pub(crate) enum Waiting {
 pub struct Node {
     pub name: NodeName,
     pub settings: Settings,
-    /// Other files, from the next start on.
+    /// A changed configuration, which takes effect at the next start.
     pub files: Option<Settings>,
-    /// Heart; absent while the machine is off or heart is dead.
+    /// The heart process. `None` while the node is off or the process is dead.
     pub core: Option<Brain>,
-    /// A Heartbeat runs here, not ours; it is part of the story and not judged.
+    /// The node runs Heartbeat, and the oracle does not check it.
     pub old: bool,
     pub disk: Disk,
-    /// Its disk as it was after its first start.
+    /// A backup of the disk, taken at the first start.
     pub backup: Disk,
     /// The error of the wall clock, in seconds.
     pub wall_error_s: i64,
     pub clock: Clock,
-    /// The truth, a group each.
+    /// The actual state of each group.
     pub resources: Vec<Resource>,
-    /// Number of heart's present life; what was meant for an earlier one is lost.
+    /// Counts the starts and ends of the heart process. Events scheduled under an earlier value are dropped.
     pub(crate) life: u64,
     pub(crate) hands_up: bool,
     pub(crate) hands_life: u64,
-    /// Until then the previous hands is still releasing what ran here. The next hands waits for it.
+    /// The previous hands process is stopping services until then, and the next one waits for it.
     pub(crate) releasing_until: Option<u64>,
-    /// What it says when all is released, and until when that is of use.
+    /// The messages to send once everything is released, and the time until which they are useful.
     pub(crate) last_words: (Vec<Message>, u64),
     /// When the core wants to be woken, in the world's time.
     pub(crate) wake: u64,
-    /// The moment that it named last, with what its clock had stood still by then, and when that is.
+    /// Caches the last wake-up conversion: the core's moment, the clock's frozen time, and the resulting world time.
     pub(crate) named: (Moment, u64, u64),
-    /// Heart does not run until then.
+    /// The end of the current stall or freeze.
     pub(crate) paused_until: Option<u64>,
-    /// From then on its kernel is there, and neither heart nor hands.
+    /// The time from which the kernel runs without a daemon, and so rejects heartbeats.
     pub(crate) refuses_from: Option<u64>,
-    /// The whole machine stands still since then; and whether it will know.
+    /// The start of the current freeze, and whether the node will notice it.
     pub(crate) frozen: Option<(u64, bool)>,
-    /// When it last went on after it had stood still without being told.
+    /// The end of the last freeze that the node did not notice.
     pub(crate) thawed_at: Option<u64>,
-    /// Writes under way.
+    /// The number of disk writes in progress.
     pub(crate) keeping: u32,
-    /// A life was to be written while no hands was there; the next one is told when heart hears of it.
+    /// A new generation is waiting for a hands process to persist it.
     pub(crate) unkept: bool,
     pub(crate) disk_manners: DiskManners,
     /// The number of active faults that give it a key which no other node has.
     pub(crate) wrong_key: u32,
-    /// When hands was last told to keep the addresses.
+    /// When the addresses were last renewed.
     pub(crate) kept_at: u64,
-    /// When it last left everything alone for maintenance, and when the last end of one was that it had heard of.
+    /// When the node was last in maintenance, and the latest end of maintenance that it knew of.
     pub(crate) maintained: Option<(u64, u64)>,
     pub(crate) waiting: Vec<Waiting>,
-    /// What its serial lines have brought, a link each.
+    /// The serial receive buffer of each link.
     pub(crate) streams: Vec<TextStream>,
-    /// From where others were believed in this life.
+    /// The senders from which this incarnation has accepted frames.
     pub(crate) places: Places,
-    /// Cables that are out, a link each; several causes may pull one.
+    /// For each link, the number of active faults that unplug it.
     pub(crate) pulled: Vec<u32>,
-    /// When the last moment was at which all of them were out; for the judge.
+    /// The last moment at which all links were unplugged.
     pub(crate) uncabled_at: Option<u64>,
-    /// What it can know of the world outside.
+    /// The node's power, switch ports and probes.
     pub(crate) view: View,
-    /// What hands has told of who leads, a group each.
+    /// For each group, the last result of the leader check that was reported to the core.
     pub(crate) led: Vec<Option<Lead>>,
-    /// Time of the last moment at which it did not run; for the judge.
+    /// The last moment at which the heart process was not running.
     pub(crate) away_at: Option<u64>,
-    /// Nanoseconds for which this heart was paused.
+    /// The total stall time of this incarnation.
     pub(crate) paused_ns: u64,
     pub(crate) booted_at: u64,
 }
 
 impl Node {
-    /// Is heart there and running?
+    /// Is the heart process alive and not stalled?
     pub fn runs(&self) -> bool {
         self.core.is_some() && self.paused_until.is_none()
     }
 
-    /// Its present life by its own word.
+    /// Returns the generation that the core currently uses.
     pub(crate) fn generation_in_force(&self) -> Option<u64> {
         self.core.as_ref().and_then(Brain::generation).map(|generation| generation.0)
     }
 
-    /// What heart has hands keep the addresses of.
+    /// Returns the groups whose addresses the daemon renews.
     pub(crate) fn renewed(&mut self) -> impl Iterator<Item = (GroupId, &mut Resource)> {
         let entitled = self.core.as_ref().map(Brain::entitled).unwrap_or_default();
         let all = self.settings.groups.iter().map(|group| group.id).zip(&mut self.resources);
         all.filter(move |(group, _)| entitled.contains(group))
     }
 
-    /// Own running time of heart at a time of the world, in nanoseconds of its own clock.
+    /// Returns the node's own running time at a world time: its clock minus its stalls.
     pub(crate) fn own_time(&self, now: u64) -> u64 {
         self.clock.shows(now).0.saturating_sub(self.paused_ns)
     }

@@ -1,7 +1,8 @@
-//! A Heartbeat as the other node of a pair: a model of what was seen of it on the wire, so that whole stories can be
-//! played beside one. It is no judge of anything: the lab has the real one. Here are its life and its clock. Not here:
-//! numbers (old_peer/numbers.rs), resources (old_peer/resources.rs). Left out: legacy mode, ipfail, and more than two
-//! nodes.
+//! A model of Heartbeat as the peer in a pair, built from captured traffic, so that scenarios can include a legacy
+//! node.
+//!
+//! The model proves nothing about Heartbeat: the lab tests the real one. It omits `auto_failback legacy`, ipfail, and
+//! clusters of more than two nodes. This file holds its life cycle and timers.
 
 mod numbers;
 mod resources;
@@ -14,18 +15,18 @@ use systole_core::{
     Answer, Ask, Body, Event, Failback, Identity, Input, Message, Moment, NodeName, NodeState, Output, Settings,
 };
 
-/// It looks at its timers so often (7.2).
+/// The interval at which Heartbeat checks its timers.
 const POLL: Duration = Duration::from_millis(250);
 const SECOND: Duration = Duration::from_secs(1);
-/// Until so long after its start it asks for more patience than its deadtime (7.2).
+/// For this long after its start, Heartbeat announces a deadtime that is longer by `MORE`.
 const MORE_UNTIL: Duration = Duration::from_secs(5);
 const MORE: Duration = Duration::from_secs(2);
-/// After a split both sides give up so long after they have heard each other (9.7).
+/// The time from the end of a partition until both nodes release everything and restart.
 const BEFORE_GIVING_UP: Duration = Duration::from_secs(2);
-/// Patience that it asks for before it starts itself anew.
+/// The extra deadtime that Heartbeat announces before it restarts itself.
 const MORE_FOR_RESTART: Duration = Duration::from_secs(30);
 
-/// One such node.
+/// A simulated Heartbeat node.
 #[derive(Debug, Clone)]
 pub struct OldPeer {
     settings: Settings,
@@ -36,30 +37,30 @@ pub struct OldPeer {
     next_beat: Moment,
     next_poll: Moment,
     state: NodeState,
-    /// When it asks for the nodes the next time; nothing once it knows them.
+    /// When the request for the node list is repeated, while the node is joining.
     asks_nodes: Option<Moment>,
-    /// What it knows of the other node.
+    /// When the last message from the peer arrived.
     heard_at: Option<Moment>,
-    patience: Duration,
+    timeout: Duration,
     dead: bool,
     other_state: NodeState,
-    /// It gives up because of a split, at that moment.
+    /// When the node releases everything because of a split brain.
     gives_up_at: Option<Moment>,
     farewell: Farewell,
-    /// Frames wait until its own beat.
+    /// Received messages, which are processed only when the next heartbeat is due.
     inbox: VecDeque<Message>,
     numbers: Numbers,
     books: Books,
     out: VecDeque<Output>,
 }
 
-/// How far it has come in leaving (7.4).
+/// The progress of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Farewell {
     None,
-    /// Its scripts release everything.
+    /// The scripts are stopping all resources.
     Releasing,
-    /// The goodbye is said; it ends then.
+    /// The shutdown message has been sent.
     Said {
         ends_at: Moment,
     },
@@ -67,10 +68,10 @@ enum Farewell {
 }
 
 impl OldPeer {
-    /// It starts. The settings name one other node.
+    /// Starts the node. The settings must name exactly one peer.
     pub fn new(settings: Settings, identity: Identity, now: Moment) -> OldPeer {
         let other = settings.nodes.iter().find(|n| **n != settings.me).unwrap_or(&settings.me).clone();
-        let patience = settings.timing.deadtime();
+        let timeout = settings.timing.deadtime();
         let mut old = OldPeer {
             books: Books::new(&settings),
             settings,
@@ -83,7 +84,7 @@ impl OldPeer {
             state: NodeState::Init,
             asks_nodes: None,
             heard_at: None,
-            patience,
+            timeout,
             dead: false,
             other_state: NodeState::Init,
             gives_up_at: None,
@@ -98,12 +99,12 @@ impl OldPeer {
         old
     }
 
-    /// Something happens.
+    /// Handles one input.
     pub fn handle(&mut self, now: Moment, input: Input) {
         self.now = now;
         match input {
             Input::Heard { message, .. } if message.from == self.other => {
-                // A gap beyond its patience is death, even if it was its own fault (7.2).
+                // A gap longer than the timeout means that the peer is dead, even if a local stall caused the gap.
                 self.detect();
                 self.inbox.push_back(message);
             }
@@ -119,12 +120,12 @@ impl OldPeer {
         }
     }
 
-    /// What it wants done, until the moment at which it wants to be woken.
+    /// Returns the next output. The last one is `SleepUntil`.
     pub fn poll(&mut self) -> Output {
         self.out.pop_front().unwrap_or_else(|| Output::SleepUntil(self.next_beat.min(self.next_poll)))
     }
 
-    /// After a split it starts itself anew, so long after it has ended.
+    /// Returns the delay of the automatic restart that follows a split brain.
     pub fn starts_anew_after(&self) -> Option<Duration> {
         self.gives_up_at.map(|_| self.settings.timing.deadtime() + SECOND)
     }
@@ -154,9 +155,9 @@ impl OldPeer {
     }
 
     fn detect(&mut self) {
-        let patience = if self.is_up() { self.patience } else { self.settings.timing.initdead() };
+        let timeout = if self.is_up() { self.timeout } else { self.settings.timing.initdead() };
         let silent = self.now.since(self.heard_at.unwrap_or(self.born));
-        if self.dead || silent <= patience {
+        if self.dead || silent <= timeout {
             return;
         }
         self.dead = true;
@@ -168,12 +169,12 @@ impl OldPeer {
         }
     }
 
-    /// It has heard the other node, or waited long enough.
+    /// Has the node received a message from its peer, or waited for initdead?
     fn is_up(&self) -> bool {
         self.heard_at.is_some() || self.dead
     }
 
-    /// From `up` to `active` (7.3).
+    /// Moves from the state `up` to `active`.
     fn join(&mut self) {
         if self.state != NodeState::Up || !self.is_up() {
             return;
@@ -218,7 +219,7 @@ impl OldPeer {
         match message.body {
             Body::Status { state, deadtime_ms, .. } => {
                 self.other_state = state;
-                self.patience = deadtime_ms.map_or(self.settings.timing.deadtime(), Duration::from_millis);
+                self.timeout = deadtime_ms.map_or(self.settings.timing.deadtime(), Duration::from_millis);
             }
             Body::ReqNodes => {
                 let (to, nodes) = (Some(self.other.clone()), self.settings.nodes.clone());
@@ -234,21 +235,21 @@ impl OldPeer {
         match ask {
             Ask::Shutdown => {
                 self.give_up();
-                Answer::Done { said: "it will end".into() }
+                Answer::Done { said: "shutting down".into() }
             }
             Ask::Standby { which } => {
                 self.give(resources::Bits::of(*which));
-                Answer::Done { said: "asked; nobody waits for the result".into() }
+                Answer::Done { said: "requested, without waiting for the result".into() }
             }
             Ask::Takeover { which } => {
                 self.say(None, Body::Takeover { hold: resources::Bits::of(*which).hold() });
-                Answer::Done { said: "asked; nobody waits for the result".into() }
+                Answer::Done { said: "requested, without waiting for the result".into() }
             }
-            _ => Answer::Refused { why: "an old node knows no such question".into() },
+            _ => Answer::Refused { why: "Heartbeat does not support this command".into() },
         }
     }
 
-    /// Releases everything and goes, at the operator's word or after a split (7.4, 9.7).
+    /// Releases everything and shuts down, on request or after a split brain.
     fn give_up(&mut self) {
         if self.farewell != Farewell::None {
             return;
@@ -275,16 +276,16 @@ impl OldPeer {
     }
 
     fn say_status(&mut self) {
-        let mut patience = self.settings.timing.deadtime();
+        let mut timeout = self.settings.timing.deadtime();
         if self.now.since(self.born) < MORE_UNTIL {
-            patience += MORE;
+            timeout += MORE;
         }
         if self.farewell != Farewell::None && self.gives_up_at.is_some() {
-            patience += MORE_FOR_RESTART;
+            timeout += MORE_FOR_RESTART;
         }
         let body = Body::Status {
             state: self.state,
-            deadtime_ms: u64::try_from(patience.as_millis()).ok(),
+            deadtime_ms: u64::try_from(timeout.as_millis()).ok(),
             flow_control: true,
             beat: None,
         };

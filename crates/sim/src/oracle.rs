@@ -1,5 +1,5 @@
-//! The judge: invariants by name, on what really is and what really was delivered, not on what nodes believe.
-//! Not here: the world it looks at, and liveness, which needs a world without misfortune (run.rs).
+//! The oracle, which checks invariants against the actual state and the frames actually delivered, not against what
+//! nodes believe. See run.rs for the liveness checks that need all faults repaired.
 
 mod answers;
 mod beats;
@@ -37,11 +37,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_core::{Assertion, Beat, Body, ClaimState, Generation, GroupId, Message, NodeName, Sequence, Timing};
 
-/// Frames that were said longer ago than this are recordings.
+/// A frame that was sent longer ago than this is a replay.
 const FRESH_NS: u64 = 3_000_000_000;
-/// The most lost messages that a node asks for.
+/// The largest gap for which a node requests retransmission.
 const MISSED_MAX: u64 = 250;
-/// A frame that much ahead of the newest one may be forged, and waits until that falls silent.
+/// A frame this far ahead of the newest one may be forged, and is not trusted until the current sequence falls silent.
 const FAR: u64 = 500;
 
 type Number = (Generation, Sequence);
@@ -51,59 +51,59 @@ type Number = (Generation, Sequence);
 struct Heard {
     number: (Generation, Sequence),
     at: u64,
-    /// The hearer's own running time.
+    /// The receiver's own running time.
     own: u64,
     claims: Vec<(GroupId, ClaimState)>,
-    /// The hearer's own running time when something of this life of it was first delivered.
+    /// The receiver's own running time at the first message of this incarnation.
     life_own: u64,
 }
 
-/// The newest beat of one node that ever reached another, of whatever age.
+/// The newest heartbeat of one node that ever reached another, including replays.
 #[derive(Debug, Clone, Default)]
 struct Latest {
     number: Number,
-    /// What a failed stop left there by it.
+    /// The groups that this heartbeat reports as blocked by a failed stop.
     blocked: BTreeSet<GroupId>,
-    /// The one that came last, which comes again on all other links.
+    /// The heartbeat that arrived last, to recognise its duplicates from other links.
     beat: Option<Arc<Beat>>,
 }
 
-/// Sees everything, and says nothing until something is wrong.
+/// Observes a whole simulation, and records the first violated invariant.
 #[derive(Debug, Clone)]
 pub struct Oracle {
     timing: Timing,
     heard: Vec<Vec<Option<Heard>>>,
-    /// When each node said each number.
+    /// When each node sent each message.
     said: Vec<Numbers<u64>>,
     newest: Vec<(Generation, Sequence)>,
     doubled: Vec<Option<Doubled>>,
-    /// Nodes whose disk or wall clock was harmed: they may begin below what they said, until they are told of it.
+    /// The nodes whose disk or wall clock was damaged. They may reuse lower numbers until a peer corrects them.
     forgetful: Vec<bool>,
-    /// When that was. What it says in the same moment, before its power goes, is of the life before.
+    /// When each node was damaged. A message sent in that very moment still belongs to the old incarnation.
     forgot_at: Vec<u64>,
-    /// The furthest number in each node's name that was forged with the key, said below what it had said before, or heard in
-    /// a former life of the hearer: until the node itself is above it, what it says need not be believed.
+    /// By receiver and sender, the highest number that was forged, reused, or received before the receiver restarted.
+    /// The receiver need not trust the sender until it has passed that number.
     doubted: Vec<Vec<(Generation, Sequence)>>,
-    /// What ever reached each node of each other one, recordings too.
+    /// The newest heartbeat, by receiver and sender.
     latest: Vec<Vec<Latest>>,
-    /// When a port of a switch fell silent last, or came back.
+    /// When a switch port was last blocked or unblocked.
     pub(crate) ports_at: Option<u64>,
-    /// When something was last forged with the key, per hearer.
+    /// When each node last received a forged or replayed frame.
     pub(crate) forged_at: Vec<Option<u64>>,
-    /// When another machine last spoke under the name of each node.
+    /// When a clone of each node last sent a heartbeat.
     pub(crate) cloned_at: Vec<Option<u64>>,
-    /// Groups that a person has moved.
+    /// The groups that an operator has moved.
     pub(crate) placed: BTreeMap<usize, placed::Placed>,
-    /// Groups whose holder was given them, and whether that move was planned.
+    /// The groups that were handed over to their active node, and whether by a switchover.
     pub(crate) given: BTreeMap<usize, bool>,
     pub(crate) words: Vec<words::Words>,
     pub(crate) watches: Vec<watch::Watch>,
-    /// Questions of the judge, and answers to such questions.
+    /// The number of status requests that the oracle has made.
     statuses: u64,
     answered: u64,
-    /// Attacks that were compared with none.
+    /// The number of replay attacks that were compared with an undisturbed core.
     compared: u32,
-    /// There is a copy, or a fence.
+    /// The cluster has a replica or a fence device.
     data: bool,
     found: Option<Violation>,
 }
@@ -144,7 +144,7 @@ impl Oracle {
         self.found.clone().map_or(Ok(()), Err)
     }
 
-    /// The kernel has taken an address away from a node that did not run.
+    /// Records that an address has expired on a stalled node.
     pub(crate) fn note_lapse(&mut self, node: usize, group: usize) {
         self.watches[node].lapsed.insert(group);
     }
@@ -156,9 +156,9 @@ impl Oracle {
         }
     }
 
-    /// The guard inside a core spoke: a violation by itself, whatever the truth is.
+    /// Records a failed assertion of a core's guard, which is a violation whatever the actual state is.
     pub(crate) fn asserted(&mut self, rule: Assertion, now: u64, (index, node): (usize, &NodeName), what: &str) {
-        // It holds a start back for a dead time because of a word that may be true; that it is forged it cannot see.
+        // The guard cannot recognise a forged claim, so it may rightly block a start for one deadtime.
         let dead = crate::run::nanos(self.timing.deadtime()) / 100 * 102;
         if matches!(rule, Assertion::S4 | Assertion::S7)
             && self.forged_at[index].is_some_and(|at| now.saturating_sub(at) <= dead)
@@ -171,18 +171,23 @@ impl Oracle {
             Assertion::S11 => Invariant::S11,
             Assertion::S12 => Invariant::S12,
         };
+        // `cargo xtask mutants` recognises this prefix in the simulator's output.
         self.break_rule(invariant, now, format!("the guard of {node}: {what}"));
     }
 
     pub(crate) fn cannot_be_sent(&mut self, now: u64, node: &NodeName, why: &str) {
-        self.break_rule(Invariant::L8, now, format!("{node} says what cannot be encoded: {why}"));
+        self.break_rule(Invariant::L8, now, format!("{node} sends a message that cannot be encoded: {why}"));
     }
 
     pub(crate) fn never_silent(&mut self, now: u64, node: &NodeName) {
-        self.break_rule(Invariant::L8, now, format!("{node} goes in a circle: no end of outputs, and no time passes"));
+        self.break_rule(
+            Invariant::L8,
+            now,
+            format!("{node} is in an endless loop: it produces outputs while no time passes"),
+        );
     }
 
-    /// What it knew of its earlier lives is gone; that its numbers only grow cannot be asked of it at its next start.
+    /// Records that a node has lost track of its generations, so its numbers may go backwards at its next start.
     pub(crate) fn forgets(&mut self, node: usize, now: u64) {
         (self.forgetful[node], self.forgot_at[node]) = (true, now);
     }
@@ -204,7 +209,7 @@ impl Oracle {
             self.break_rule(Invariant::S11, now, what);
         }
         for (other, heard) in self.heard[node].iter_mut().enumerate() {
-            // Its disk may know how far it was heard; what is on its way below that is refused.
+            // The node may have persisted this number, and then rejects lower ones that are still in flight.
             let number = heard.take().map_or_else(Default::default, |heard| heard.number);
             self.doubted[node][other] = self.doubted[node][other].max(number);
         }
@@ -213,12 +218,12 @@ impl Oracle {
         self.watches[node] = watch::Watch::default();
     }
 
-    /// A node says something; `newest` is the number of its newest beat.
+    /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.
     pub(crate) fn said(&mut self, node: usize, message: &Message, newest: Option<Sequence>, now: u64) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let before = self.newest[node];
         if self.forgetful[node] {
-            // As soon as it is above again, it has to stay there.
+            // Once the node has passed its old numbers, they must only grow again.
             self.forgetful[node] = (generation, sequence) <= before || now == self.forgot_at[node];
             self.newest[node] = before.max((generation, sequence));
             self.said[node].overwrite((generation, sequence), now);
@@ -226,37 +231,37 @@ impl Oracle {
         }
         let is_newest = newest == Some(sequence) && matches!(message.body, Body::Status { .. });
         if generation < before.0 || is_newest && (generation, sequence) <= before {
-            let what = format!("{} says {generation:?} {sequence:?} after {before:?}", message.from);
+            let what = format!("{} sends {generation:?} {sequence:?} after {before:?}", message.from);
             self.break_rule(Invariant::S11, now, what);
         }
         self.newest[node] = before.max((generation, sequence));
         self.said[node].note((generation, sequence), now);
     }
 
-    /// Does a node say that it hears that life of another one which truly speaks? It does not believe a new one at once, least
-    /// of all while somebody plays it an older one.
+    /// Does `node` acknowledge the current incarnation of `other`? It does not trust a new one at once, especially
+    /// while an older one is being replayed.
     fn goes_by(&self, node: usize, other: usize) -> bool {
         let named = self.watches[node].named.get(&other).map(|(life, _)| *life);
         self.heard[node][other].as_ref().is_some_and(|heard| Some(heard.number.0) == named)
     }
 
-    /// Has a node never said anything under that number? What is too old to be known may have been said.
+    /// Is it certain that the node never sent this number? Numbers older than the history may have been sent.
     fn never_said(&self, node: usize, number: (Generation, Sequence)) -> bool {
         let said = &self.said[node];
         said.get(number).is_none() && said.first().is_none_or(|first| first < number)
     }
 
-    /// Others spoke in its name, or it speaks below what it said.
+    /// Has the node been cloned, or have its numbers gone backwards?
     fn doubtful(&self, node: usize) -> bool {
         self.cloned_at[node].is_some() || self.forgetful[node]
     }
 
-    /// Was it said a moment before it arrived?
+    /// Was the message sent shortly before it arrived?
     fn is_fresh(&self, from: usize, number: (Generation, Sequence), arrived: u64) -> bool {
         self.said[from].get(number).is_some_and(|at| arrived.checked_sub(*at).is_some_and(|age| age < FRESH_NS))
     }
 
-    /// A frame that reached the machine at a time, `arrived`, is heard by its core, `now`.
+    /// Records a message that reached the host at `arrived`, and is read by the core at `now`.
     pub(crate) fn heard(&mut self, to: usize, from: usize, message: &Message, (arrived, now): (u64, u64), own: u64) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let number = (generation, sequence);
@@ -267,17 +272,17 @@ impl Oracle {
             self.note_latest(to, from, number, beat);
         }
         if self.forgetful[from] {
-            // It is above in a moment, and then a late frame of this one is refused as an old one.
+            // The sender is about to raise its generation, after which late frames of this one are rejected.
             self.doubted[to][from] = self.doubted[to][from].max(number);
         }
         if number <= self.doubted[to][from] {
             self.words[to].doubt(from);
             self.watches[to].opens(from, message);
-            // What it said before is over, unless this one is older still.
+            // This message supersedes the sender's earlier claims, unless it is even older.
             self.heard[to][from].take_if(|known| known.number < number);
             return;
         }
-        // What waited for a heart that did not run is no recording.
+        // Use the arrival time: a frame that waited for a stalled process is not a replay.
         let fresh = self.is_fresh(from, number, arrived);
         match &message.body {
             Body::Status { beat: Some(beat), .. } if fresh => {
@@ -291,11 +296,11 @@ impl Oracle {
             _ => {}
         }
         let known = &mut self.heard[to][from];
-        // What only the disk knows of is no life that was heard.
+        // An incarnation that is known only from disk has not been received yet.
         let latest = &self.latest[to][from];
         let before = latest.beat.as_ref().map_or(Generation::default(), |_| latest.number.0);
         let life = known.as_ref().map_or(before, |known| known.number.0);
-        // What lies before a goodbye may be too much to be asked for: then a beat has to come first.
+        // A shutdown message after too large a gap counts only once a heartbeat has arrived.
         let missed = known.as_ref().map_or(0, |known| sequence.0.saturating_sub(known.number.1.0));
         let alone = message.body == Body::ShutDone && (life != generation || missed > MISSED_MAX);
         if !fresh || !self.watches[to].is_news(from, number, alone) {
@@ -306,7 +311,7 @@ impl Oracle {
             Body::ShutDone => Vec::new(),
             _ => return,
         };
-        // Neither is a number believed at once that is very far ahead of all before.
+        // A number far ahead is treated like a new incarnation, which is not trusted at once.
         let near = |known: &Heard| sequence.0.saturating_sub(known.number.1.0) <= FAR;
         let same = known.as_ref().filter(|known| known.number.0 == generation && near(known));
         let life_own = same.map_or(own, |known| known.life_own);

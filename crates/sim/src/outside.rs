@@ -1,6 +1,5 @@
-//! What a machine can know of the world beyond its wires to the other one: cables that fall with the power, neighbours and a
-//! router that answer, and ports of a switch that go silent with their lights on. And whom clients reach, in truth.
-//! Not here: what a node makes of it (systole-core), whether it was right (oracle/clients.rs).
+//! The surroundings of the nodes: cables that signal power, neighbours, the router, blocked switch ports, and which
+//! nodes clients actually reach.
 
 use crate::agents::Manners;
 use crate::clock::MS;
@@ -8,30 +7,30 @@ use crate::network::{Medium, Weather};
 use crate::world::{Happening, World};
 use systole_core::{Input, NodeName, Outsider, Power, Pulse, Reply};
 
-/// The router of the network, and machines beside it.
+/// The host number of the router.
 const ROUTER: u32 = 1;
 const NEIGHBOURS: [u32; 2] = [2, 3];
-/// Between two questions to the others while a node wants to know whom they reach.
+/// The interval between neighbour probes.
 pub(crate) const ROUND: u64 = 150 * MS;
-/// Questions to a machine whose cable went dead.
+/// The number of probes to a host whose cable has lost its signal.
 const QUESTIONS: u64 = 10;
 
-/// What one node is told of that.
+/// One node's power, switch ports and probes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     /// The machine has power.
     pub(crate) powered: bool,
-    /// What each cable said last of the machine at its other end, where it says anything.
+    /// For each link that signals power, the peer's last reported state.
     pub(crate) live: Vec<Option<bool>>,
     /// For each link, the number of active faults that silence its switch port.
     pub(crate) shut: Vec<u32>,
-    /// The interfaces on which hands asks who is there, and which such word it was.
+    /// The interfaces on which neighbours are probed, and the number of that request.
     pub(crate) looks: (Vec<String>, u64),
-    /// Who was reachable in the last round, if that was not left to chance.
+    /// The result of the last round, unless packet loss made it random.
     pub(crate) reported: Option<Reachable>,
     /// With a limit on ICMP: the moment at which the machine has its whole burst again.
     pub(crate) icmp_refilled: u64,
-    /// Of each other machine.
+    /// The host probe of each peer.
     pub(crate) pulses: Vec<Option<crate::pulse::Taking>>,
 }
 
@@ -43,7 +42,7 @@ pub(crate) struct Reachable {
 }
 
 impl World {
-    /// Does that cable go from this machine to the other one, and fall with its power?
+    /// Is this link a direct cable that loses its signal when the peer loses power?
     fn tells_power(&self, link: usize) -> bool {
         let (name, medium) = &self.links[link];
         let serves = || self.plan.groups().iter().any(|group| group.interfaces.iter().any(|i| **i == *name.0));
@@ -54,7 +53,7 @@ impl World {
             }
     }
 
-    /// After anything that cables may show.
+    /// Reports to the cores any change in the signal of direct cables.
     pub(crate) fn cables_tell(&mut self) {
         for link in (0..self.links.len()).filter(|link| self.tells_power(*link)).collect::<Vec<_>>() {
             let plugged = self.nodes.iter().all(|node| node.pulled[link] == 0);
@@ -86,14 +85,13 @@ impl World {
         self.oracle.ports_at = Some(self.now);
     }
 
-    /// Can machines outside reach that one on that link, if it answers?
+    /// Can other hosts reach the node on this link?
     pub(crate) fn is_reached(&self, node: usize, link: usize) -> bool {
         let node = &self.nodes[node];
         node.view.powered && node.frozen.is_none() && node.pulled[link] == 0 && node.view.shut[link] == 0
     }
 
-    /// Is there a machine that clients reach, with a daemon that starts services? What could not be stopped elsewhere may not
-    /// be started by anybody.
+    /// Could a healthy node that clients reach start the group? None may after a failed stop.
     pub(crate) fn could_be_served(&self, group: usize) -> bool {
         let Some(settings) = self.plan.groups().get(group) else { return false };
         if (0..self.nodes.len()).any(|node| self.is_stuck(node, group)) {
@@ -107,7 +105,7 @@ impl World {
         })
     }
 
-    /// Does a question on that link get an answer within `span`? One of several does, unless the network is very slow.
+    /// Draws whether any of `times` evenly spaced probes is answered within `span`.
     fn answered_within(&mut self, span: u64, times: u64) -> bool {
         (0..times).any(|turn| {
             let late = 2 * self.random.below(self.weather.delay_ms * MS + MS);
@@ -116,12 +114,12 @@ impl World {
         })
     }
 
-    /// Does a neighbour answer two of four questions in a row at once, each before the next?
+    /// Draws whether a neighbour promptly answers two consecutive probes out of four.
     fn is_witnessed(&mut self) -> bool {
         (1..4).any(|_| self.answered_within(50 * MS, 1) && self.answered_within(50 * MS, 1))
     }
 
-    /// A node asks whether the machine of another one is there.
+    /// Starts a burst of probes to find out whether a peer's host is up.
     pub(crate) fn begin_examination(&mut self, index: usize, other: &NodeName, span_ms: u64) {
         let hands_life = self.nodes[index].hands_life;
         let Some(other) = self.nodes.iter().position(|node| node.name == *other) else { return };
@@ -144,7 +142,7 @@ impl World {
 
     pub(crate) fn end_examination(&mut self, index: usize, other: usize, answered: bool) {
         let witnessed = self.plan.neighbours && self.is_reached(index, 0) && self.is_witnessed();
-        // One that is back by now answers as well.
+        // A host that has returned in the meantime answers the last probe.
         let pulse = if answered || self.plan.arp_suppression || self.is_there(index, other, 20) {
             Pulse::Beats
         } else {
@@ -153,12 +151,12 @@ impl World {
         let own = self.nodes[index].own_time(self.now);
         let heard_own = self.oracle.last_heard_own(index, other);
         self.oracle.watches[index].note_pulse(other, pulse, own, heard_own);
-        self.tell(|w| format!("{}: asked for the machine of {}: {pulse:?}", w.nodes[index].name, w.nodes[other].name));
+        self.tell(|w| format!("{}: probed the host of {}: {pulse:?}", w.nodes[index].name, w.nodes[other].name));
         let node = self.nodes[other].name.clone();
         self.input(index, Input::Reply(Reply::Examined { node, pulse }));
     }
 
-    /// A node wants to know whom others reach, or no longer.
+    /// Starts probing the neighbours on these interfaces. An empty list stops the probes.
     pub(crate) fn begin_looking(&mut self, index: usize, interfaces: Vec<String>) {
         let node = &mut self.nodes[index];
         let id = node.view.looks.1 + 1;

@@ -1,6 +1,5 @@
-//! What travels between the nodes: a message that is spelled only when somebody touches its bytes. To spell each and to read it
-//! back is half of the work of a run, and gives the same message again.
-//! Not here: what becomes of it on its way (network.rs).
+//! Frames in flight, which are encoded only when their bytes are needed. Encoding and decoding every message would take
+//! half of a run's time, and yield the same message.
 
 use crate::network::Medium;
 use crate::world::World;
@@ -9,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use systole_core::{Body, Message};
 use systole_wire::{Frame, Keys, Stamp, encode_net, encode_text, message, text_weight};
 
-/// Every n-th message goes through encoder and decoder all the same, and so does each without a number.
+/// Every n-th message goes through the encoder and decoder anyway, as does each one without a sequence number.
 const SPELLED_EVERY: u64 = 32;
 
 #[derive(Debug, Clone)]
@@ -18,20 +17,20 @@ pub(crate) enum Parcel {
     Letter(Arc<Letter>, Form),
 }
 
-/// In which form its bytes are.
+/// The encoding of a frame: netstring or text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     Net,
     Text,
 }
 
-/// A message as its sender said it.
+/// A message with everything needed to encode it later.
 #[derive(Debug, Clone)]
 pub(crate) struct Letter {
     said: Message,
     stamp: Stamp,
     keys: Arc<Keys>,
-    /// They are not those of all others.
+    /// The sender has a wrong key.
     wrong: bool,
     text_len: usize,
     spelled: [OnceLock<Arc<[u8]>>; 2],
@@ -61,7 +60,7 @@ impl Parcel {
         }
     }
 
-    /// What a receiver with these keys reads, if the bytes are untouched.
+    /// Returns the message without decoding, if it is undamaged and the receiver has the sender's key.
     pub(crate) fn said(&self, wrong: bool) -> Option<&Message> {
         match self {
             Parcel::Letter(letter, _) if letter.wrong == wrong => Some(&letter.said),
@@ -72,7 +71,7 @@ impl Parcel {
 
 impl Letter {
     fn spell(&self, form: Form) -> Arc<[u8]> {
-        // It was encoded before, for its length; one of a rehearsal is like another one that was.
+        // Encoding succeeded when the length was computed, in a rehearsal for a message of the same shape.
         let frame = message::encode(&self.said, &self.stamp).unwrap_or_default();
         spell(&frame, &self.keys, form)
     }
@@ -91,12 +90,12 @@ impl From<Vec<u8>> for Parcel {
     }
 }
 
-/// Messages of one shape are of one length, apart from a digit of their numbers.
+/// The structure of a message. Messages of one shape differ in length by a few digits at most.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Shape {
     body: Discriminant<Body>,
     to_one: bool,
-    /// Of a beat: whom it names, and what it claims.
+    /// The numbers of acknowledged peers, claims and waits in a heartbeat.
     words: (usize, usize, usize),
 }
 
@@ -111,7 +110,7 @@ impl Shape {
 }
 
 impl World {
-    /// The message as networks carry it, and as serial lines do.
+    /// Returns the frames of a message for a LAN and for a serial link.
     pub(crate) fn parcels(
         &mut self,
         from: usize,
@@ -135,7 +134,7 @@ impl World {
         Ok((Parcel::Letter(letter.clone(), Form::Net), Parcel::Letter(letter, Form::Text)))
     }
 
-    /// In a rehearsal a digit more or less does not matter.
+    /// Estimates a frame's length from the first message of its shape, which is exact enough for a rehearsal.
     fn length_of_shape(&mut self, said: &Message, stamp: &Stamp) -> Result<usize, message::EncodeError> {
         let shape = Shape::of(said);
         if let Some((_, length)) = self.lengths.iter().find(|(known, _)| *known == shape) {

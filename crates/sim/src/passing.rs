@@ -1,5 +1,4 @@
-//! How time passes: from one happening to the next, the judge looking on after each.
-//! Not here: what is judged (oracle.rs).
+//! The event loop: advances time from one event to the next, and runs the oracle after each.
 
 use crate::acting::fence::Shot;
 use crate::asking::Round;
@@ -11,7 +10,7 @@ use crate::run::nanos;
 use crate::world::{Happening, World};
 use systole_core::{Condition, Input, JobKind, Pulse};
 
-/// Woken later than this, heart takes it for a stall, as the program does.
+/// A wake-up that is later than this counts as a stall, as in the daemon.
 const STALL_NS: u64 = 100 * MS;
 /// This many events without any time passing are an endless loop.
 const AT_ONCE_MAX: u32 = 20_000;
@@ -20,7 +19,7 @@ impl World {
     /// Lets `span` nanoseconds pass.
     ///
     /// # Errors
-    /// What the judge found; time stands still then.
+    /// An invariant was violated. The simulation stops at that moment.
     pub fn run(&mut self, span: u64) -> Result<(), Violation> {
         let end = self.now + span;
         let mut at_once = 0;
@@ -42,7 +41,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets `span` nanoseconds pass in a rehearsal, where no judge looks on.
+    /// Lets `span` nanoseconds pass in a rehearsal, without the oracle.
     pub(crate) fn pass(&mut self, span: u64) {
         let end = self.now + span;
         let mut at_once = 0;
@@ -66,10 +65,10 @@ impl World {
         self.now = end;
     }
 
-    /// Goes on to the next event, and through it.
+    /// Advances to the next event and processes it.
     ///
     /// # Errors
-    /// What the judge found.
+    /// An invariant was violated.
     pub(crate) fn one_event(&mut self) -> Result<(), Violation> {
         if let Some(next) = self.next_moment() {
             self.count_time(next - self.now);
@@ -85,7 +84,7 @@ impl World {
         queued.into_iter().chain(wakes).min().map(|at| at.max(self.now))
     }
 
-    /// The judge looks at the truth.
+    /// Checks the invariants against the actual state.
     pub(crate) fn look(&mut self) -> Result<(), Violation> {
         self.stir_pulses();
         self.note_standing();
@@ -96,7 +95,7 @@ impl World {
         self.judge_clients();
         self.judge_led();
         self.judge_rules();
-        // Of two holders, and of cables that are out, it is judged how long that lasts.
+        // The durations of split brains and unplugged cables are limited, so they need a check after every event.
         self.quiet = self.chronicle.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
         self.judge_leaving();
         for group in 0..self.plan.groups().len() {
@@ -124,7 +123,7 @@ impl World {
         self.oracle.verdict()
     }
 
-    /// Does a node that did not run hear only now what another machine has said under the name of that one?
+    /// Could the node be reading, after a stall, the queued messages of a clone of `other`?
     fn hears_a_clone(&self, index: usize, other: usize) -> bool {
         let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= lately)
@@ -155,7 +154,7 @@ impl World {
         }
     }
 
-    /// What came up while a core was still giving its outputs.
+    /// Delivers the inputs that arose while a core was being polled.
     fn say_late(&mut self) {
         while let Some((index, hands_life, input)) = self.late.pop() {
             if self.nodes[index].hands_life == hands_life {
@@ -176,7 +175,7 @@ impl World {
             Happening::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
             Happening::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
             Happening::Pulse { node, other } => self.take_pulse(node, other),
-            Happening::Witness { node, errand } => self.run_errand(node, *errand),
+            Happening::Witness { node, traffic } => self.run_errand(node, *traffic),
             Happening::Asks(round) => self.go_on_asking(round),
             Happening::Examined { node, hands_life, other, answered } if self.nodes[node].hands_life == hands_life => {
                 self.end_examination(node, other, answered);
@@ -201,8 +200,8 @@ impl World {
         }
     }
 
-    /// What hands does on a machine that stands still happens when that runs again: looked at each second, for it may be
-    /// mended before its time.
+    /// Returns when to retry an event of a frozen node's hands process. That is within a second, because a repair may
+    /// end the freeze early.
     pub(crate) fn held_up(&self, happening: &Happening) -> Option<u64> {
         let (Happening::JobEnds { node, .. }
         | Happening::HandsReady { node, .. }
@@ -223,7 +222,8 @@ impl World {
         node.frozen.and(node.paused_until).map(|until| (until + MS).min(self.now + SECOND))
     }
 
-    /// First the stall, then what arrived meanwhile, then the clock, as in the program.
+    /// Resumes a stalled heart process. As in the daemon, the core gets the stall first, then the queued inputs, then a
+    /// tick.
     fn resume(&mut self, index: usize) {
         self.quiet = false;
         let now = self.now;
@@ -233,21 +233,21 @@ impl World {
         node.paused_until = None;
         if let Some((frozen, told)) = node.frozen {
             self.thaw(index, frozen, told);
-            // Its clock did not show that time, so what it missed before began when it should have been woken.
+            // The node's clock did not count the freeze, so any stall begins at its scheduled wake-up.
             since = self.nodes[index].wake;
         }
         let node = &mut self.nodes[index];
         node.away_at = Some(now);
-        // By its own clock, as the program measures it: with one that is a hundredth fast the world's time would be 3 ms
-        // short after a stall of 0.3 s, and the verdict so much too early.
+        // Measure on the node's clock, as the daemon does. If that runs 1% fast, world time would understate a stall of
+        // 0.3 s by 3 ms, and the peer would be declared dead that much too early.
         let late = node.clock.shows(now).0.saturating_sub(node.clock.shows(node.wake).0);
-        // Until its next planned moment it would have slept anyway, and what arrived then waits for it: that is silence
-        // in its own running time. What is beyond the schedule, but no stall yet, counts as running too.
+        // The time until the scheduled wake-up counts as running time, since the node would have slept anyway. So does
+        // a delay that is too short to be a stall.
         if late > STALL_NS {
             node.paused_ns += node.clock.shows(now).0 - node.clock.shows(since.max(node.wake).min(now)).0;
         }
         let waiting = std::mem::take(&mut node.waiting);
-        // What was forged meanwhile is heard now.
+        // Frames that were forged during the stall are only read at this point.
         let forged = &mut self.oracle.forged_at[index];
         *forged = if forged.is_some_and(|at| at >= since) { Some(now) } else { *forged };
         self.tell(|w| format!("{}: heart runs again", w.nodes[index].name));
@@ -269,7 +269,7 @@ impl World {
         self.input(index, Input::Tick);
     }
 
-    /// Could silence from one node to another since that time have a cause that no timing can tell from death?
+    /// Has any fault since then been able to make `from` look dead to `to`?
     pub(crate) fn impaired_since(&mut self, from: usize, to: usize, since: u64) -> bool {
         if !self.nodes[from].runs() || self.nodes[from].away_at.is_some_and(|at| at >= since) {
             return true;
@@ -277,7 +277,7 @@ impl World {
         if self.lossy_at.is_some_and(|at| at >= since) {
             return true;
         }
-        // Noise leaves nothing whole of many beats in a row on a serial line.
+        // Noise can corrupt many consecutive heartbeats on a serial link.
         let noisy = self.weather.noise > 0 || self.weather_at >= since;
         let works = |world: &mut World, link: usize| {
             let passes = world.passes(from, to, link) && !(noisy && world.links[link].1 != Medium::Lan);
@@ -288,7 +288,7 @@ impl World {
         working == 0 || working == 1 && (self.weather.lost() > 0 || self.weather_at >= since)
     }
 
-    /// Has a node had no carrier on any link at a moment of the last dead time? A serial line shows none.
+    /// Did the node lack carrier on all links at some moment in the last deadtime? A serial link reports no carrier.
     fn is_isolated(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let lately = self.now.saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
@@ -296,14 +296,14 @@ impl World {
         node.pulled.iter().all(|causes| *causes > 0) || shown && node.uncabled_at.is_some_and(|at| at >= lately)
     }
 
-    /// Has it run for less than a dead time? Then only replays can have told it of a peer that it has not heard.
+    /// Has the node run for less than deadtime? It can then know a silent peer only from replays.
     fn is_young(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let age = node.own_time(self.now).saturating_sub(node.clock.shows(node.booted_at).0);
         age < nanos(node.settings.timing.deadtime()) / 100 * 97
     }
 
-    /// A node is about to start a group: was that right?
+    /// Checks that a node may start a group.
     pub(crate) fn judge_start(&mut self, index: usize, group: usize) {
         if self.nodes[index].old {
             return;
@@ -311,7 +311,7 @@ impl World {
         let own = self.nodes[index].own_time(self.now);
         let others: Vec<usize> =
             (0..self.nodes.len()).filter(|i| *i != index && self.nodes[*i].resources[group].holds).collect();
-        // Parts that somebody took away by hand (O5) are put back.
+        // Restoring parts that were removed by hand is no takeover.
         let had_it = self.nodes[index].resources[group].holds || self.nodes[index].resources[group].taken_away;
         if !had_it {
             self.judge_led_start(index, group);
@@ -321,7 +321,7 @@ impl World {
                 continue;
             }
             let since = self.oracle.last_heard(index, other).unwrap_or(self.nodes[index].booted_at);
-            // A node without carrier on any link is the one that is cut off, whatever it hears.
+            // A node without any carrier must assume that it is the one that is cut off.
             let isolated = self.is_isolated(index);
             let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
             // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
@@ -331,7 +331,7 @@ impl World {
             let in_vain = self.oracle.watches[index].pulses_since(other, heard_own).any(none)
                 && self.impaired_since(index, other, since);
             let explained = !isolated && !young && (in_vain || self.impaired_since(other, index, since));
-            // That it stood still it cannot know before it hears what somebody has said since.
+            // A node cannot know that it was frozen until it receives a message sent after the freeze.
             let said = self.oracle.last_heard_said(index, other).map_or(since, |said| said.min(since));
             if self.nodes[index].thawed_at.is_some_and(|at| at >= said) {
                 continue;

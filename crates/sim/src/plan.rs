@@ -1,5 +1,4 @@
-//! What a cluster is like before anything happens: drawn by chance, or read from somebody's own files.
-//! Not here: what happens to it (script.rs).
+//! The description of a simulated cluster and its environment, generated from a seed or read from a configuration.
 
 mod files;
 
@@ -18,24 +17,24 @@ pub use files::Refused;
 const TIMINGS: [[u64; 4]; 4] =
     [[200, 600, 1000, 5000], [500, 1500, 2500, 10_000], [1000, 3000, 5000, 15_000], [2000, 6000, 10_000, 30_000]];
 
-/// A cluster on paper.
+/// A cluster's configuration and the properties of its hardware and network.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// What each node is told, in the order of the nodes.
+    /// The settings of each node.
     pub settings: Vec<Settings>,
-    /// The media that all nodes have.
+    /// The links, which all nodes share.
     pub links: Vec<(LinkName, Medium)>,
-    /// Addresses go away by themselves when nobody refreshes them.
+    /// Service addresses expire unless the daemon renews them.
     pub expire: bool,
-    /// Every network is unicast, so a machine without a daemon refuses beats.
+    /// All network links are unicast, so a host without a daemon rejects heartbeats with ICMP.
     pub refuses: bool,
-    /// A null-modem tells each machine whether the other one has power.
+    /// The serial cable signals whether the peer has power.
     pub null_modem: bool,
-    /// A second network is a cable from machine to machine.
+    /// The second network is a direct cable between the two nodes.
     pub direct: bool,
-    /// Warm services listen on the address of their group alone, and start only where that is.
+    /// Warm services listen only on the service address, and cannot start without it.
     pub bound: bool,
-    /// There are other machines on the first network than its router.
+    /// The first network has neighbours other than the router.
     pub neighbours: bool,
     /// No firewall keeps the machines from answering ICMP echo.
     pub icmp: bool,
@@ -45,18 +44,19 @@ pub struct Plan {
     pub arp_suppression: bool,
     /// Every start of a service takes this long, instead of a short random time.
     pub start_ms: Option<u64>,
-    /// A fence loses its power together with its machine.
+    /// A fence device loses power together with its node.
     pub dark_boards: bool,
     /// The limit of the protection level if no rehearsed fault lowers it. It depends on resources, which are not simulated.
     pub ceiling: Limit,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
-    /// The longest silence of a week, in milliseconds, as hands tells it at each start; nothing where no day was observed.
+    /// The longest gap between heartbeats in the past week, which the hands process reports at each start. `None` if
+    /// there is no history.
     pub worst_gap_ms: Option<u64>,
 }
 
 impl Plan {
-    /// A cluster whose nodes all have the same files.
+    /// Describes a cluster whose nodes all have the same configuration.
     pub fn alike(
         names: &[NodeName],
         links: Vec<(LinkName, Medium)>,
@@ -101,7 +101,7 @@ impl Plan {
         }
     }
 
-    /// A cluster by chance.
+    /// Generates a random cluster.
     pub fn drawn(random: &mut Random) -> Plan {
         let count = match random.below(10) {
             0..6 => 2,
@@ -121,7 +121,7 @@ impl Plan {
             _ => links.push((LinkName("eth1".into()), Medium::Lan)),
         }
         let timing = TIMINGS[random.index(TIMINGS.len())];
-        // A slow serial line beside the fastest beats would be full all the time.
+        // The fastest heartbeats would saturate a serial link.
         let serial = links.iter().any(|(_, medium)| *medium != Medium::Lan);
         let timing = if serial && timing[0] == 200 { TIMINGS[2] } else { timing };
         let clocks = random.chance(300);
@@ -131,25 +131,26 @@ impl Plan {
         plan.clock_errors = (0..count)
             .map(|_| if clocks { random.below(20_000_000) as i64 - 10_000_000 } else { random.below(100_000) as i64 })
             .collect();
-        // Not by dice of its own: half of all clusters have known each other for long.
+        // The following choices derive from one number, so that adding a choice does not shift the random sequence.
+        // Half of all clusters have a history of heartbeat gaps.
         let chance = plan.clock_errors.first().map_or(0, |error| error.unsigned_abs());
         plan.worst_gap_ms = chance.is_multiple_of(2).then_some(timing[0] + 10 + chance / 2 % 400);
-        // Nor this: in a third of all clusters services of the first group are warm.
+        // In a third of all clusters, the first group has warm services.
         if chance % 3 == 1 {
             plan.settings.iter_mut().filter_map(|s| s.groups.first_mut()).for_each(|group| group.warm = true);
         }
-        // Nor these: words that take a line of defence away, so that the others are seen to hold without it.
+        // Switch some safeguards off, to show that the others hold without them.
         let probe = [Probing::Off, Probing::Warn, Probing::On, Probing::On, Probing::On][(chance / 6 % 5) as usize];
         plan.settings.iter_mut().flat_map(|s| &mut s.groups).for_each(|group| group.probe = probe);
         plan.expire = !(chance / 30).is_multiple_of(4);
         plan.refuses = (chance / 120).is_multiple_of(2);
-        // In the first half of these the cables tell nothing, and nobody is there beside the router.
+        // Some clusters have no cable that signals power, or no neighbour other than the router.
         (plan.null_modem, plan.direct) = ((chance / 240) % 4 < 3, (chance / 960).is_multiple_of(2));
         plan.neighbours = (chance / 1920) % 4 < 3;
         plan.icmp = !chance.is_multiple_of(7);
         plan.settings.iter_mut().for_each(|settings| settings.pulse = chance % 11 > 1);
         plan.bound = (chance / 7680) % 4 == 3;
-        // One node was forgotten when the files were changed.
+        // Sometimes one node has missed a configuration change.
         if random.chance(80)
             && let Some(last) = plan.settings.last_mut()
         {
@@ -159,11 +160,12 @@ impl Plan {
         plan
     }
 
-    /// How many nodes.
+    /// Returns the number of nodes.
     pub fn count(&self) -> usize {
         self.settings.len()
     }
 
+    /// Returns the third quorum member, if there is one.
     pub fn third(&self) -> Option<&ThirdVoice> {
         self.settings.first()?.third.as_ref().map(|third| &third.voice)
     }
@@ -174,7 +176,7 @@ impl Plan {
         Some(*look_every).filter(|period| *period > self.timing().deadtime() + Duration::from_secs(2))
     }
 
-    /// The same pair with that witness.
+    /// Adds a witness to the pair.
     pub fn witnessed_by(mut self, voice: &ThirdVoice) -> Plan {
         self.settings
             .iter_mut()
@@ -204,7 +206,7 @@ impl Plan {
         self.dark_boards = dark_boards;
     }
 
-    /// Is there a copy, or a fence?
+    /// Does the cluster have a replica or a fence device?
     pub(crate) fn guards_data(&self) -> bool {
         let fences = self.settings.iter().any(|settings| !settings.fenced.is_empty());
         fences || self.groups().iter().any(|group| group.copy.is_some())
@@ -215,39 +217,39 @@ impl Plan {
         self.count() == 2 || self.third().is_some()
     }
 
-    /// The groups, in the order of the files.
+    /// Returns the groups in configuration order.
     pub fn groups(&self) -> &[GroupSettings] {
         self.settings.first().map_or(&[], |first| &first.groups)
     }
 
-    /// Hosts outside the cluster that are pinged, in the order of the files.
+    /// Returns the ping nodes in configuration order.
     pub fn hosts(&self) -> &[NodeName] {
         self.settings.first().map_or(&[], |first| &first.pings)
     }
 
-    /// Name of such a host.
+    /// Returns the name of a ping node.
     pub(crate) fn host(&self, host: usize) -> &str {
         self.hosts().get(host).map_or("?", NodeName::as_str)
     }
 
-    /// Has all nodes ping `count` hosts.
+    /// Configures `count` ping nodes.
     pub(crate) fn pinging(&mut self, count: usize) {
         let hosts = (0..count).filter_map(|n| NodeName::new(&format!("192.0.2.{}", 250 + n)).ok());
         let hosts: Vec<NodeName> = hosts.collect();
         self.settings.iter_mut().for_each(|settings| settings.pings.clone_from(&hosts));
     }
 
-    /// The times of the files.
+    /// Returns the configured timing.
     ///
     /// # Panics
-    /// A plan has at least one node.
+    /// If the plan has no node.
     pub fn timing(&self) -> Timing {
         self.settings[0].timing
     }
 
-    /// How long the kernel keeps an address that nobody refreshes, in seconds; nothing where it stays for ever.
+    /// Returns the lifetime of a service address that is not renewed, or `None` if addresses do not expire.
     pub fn lifetime_s(&self) -> Option<u32> {
-        self.timing().address_lifetime_s().filter(|_| self.expire && self.count() > 1)
+        if self.expire && self.count() > 1 { self.timing().address_lifetime_s() } else { None }
     }
 
     /// Name of a node.
@@ -274,6 +276,7 @@ pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> 
         GroupSettings {
             id,
             key,
+            label: None,
             nodes,
             interfaces,
             probe: Probing::On,

@@ -1,5 +1,5 @@
-//! The pulse: a kernel answers while its machine has power and runs, whatever its daemon does. And the judge of a takeover by it.
-//! Not here: its pace and what follows from it (systole-core), the examination (outside.rs).
+//! The simulated host probe, and the check of failovers that rely on it. A kernel replies while its host is powered and
+//! not frozen, regardless of the daemon.
 
 use crate::acting::pairs;
 use crate::brain::Brain;
@@ -11,20 +11,20 @@ use crate::world::{Happening, World};
 use systole_core::status::Verdict;
 use systole_core::{Decision, GroupId, Input, LinkName, NodeName, Protocol, Pulse, Pulser, Reply};
 
-/// A machine that wakes this shortly before the verdict is asked no more.
+/// A host that thaws this shortly before it is declared dead is not probed again.
 const UNASKED_NS: u64 = 100 * MS;
 /// The default burst of nftables and iptables.
 const ICMP_BURST: u64 = 5;
 /// More unanswered probes than it takes to report a machine as missing.
 const MISSES_TO_REPORT: u32 = 8;
 
-/// Hands takes the pulse of another machine.
+/// The state of one node's probes of one peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Taking {
     pulser: Pulser,
     links: Vec<usize>,
     hands_life: u64,
-    /// Its own, so that the pulse does not change what else happens by chance.
+    /// A separate generator, so that probes do not shift the world's random sequence.
     dice: Random,
     /// The moment of its next step.
     next: u64,
@@ -65,7 +65,7 @@ impl World {
         self.weather.loss == 0 && self.weather.delay_ms == 0
     }
 
-    /// Has a resting pulse go on, in its old rhythm, if its next question may get no answer.
+    /// Resumes each resting probe, in its original phase, if its next request may go unanswered.
     pub(crate) fn stir_pulses(&mut self) {
         for (index, other) in pairs(self.nodes.len()) {
             let Some(mut pulse) = self.nodes[index].view.pulses[other].take_if(|pulse| pulse.step == Step::Rest) else {
@@ -113,7 +113,7 @@ impl World {
         self.nodes[index].view.pulses[other] = Some(pulse);
         self.stir_pulses();
         if let Some(echo) = echo {
-            self.tell(|w| format!("{}: the pulse of {}: {echo:?}", w.nodes[index].name, w.nodes[other].name));
+            self.tell(|w| format!("{}: host probe of {}: {echo:?}", w.nodes[index].name, w.nodes[other].name));
             let node = Some(self.nodes[other].name.clone());
             self.input(index, Input::Reply(Reply::Pulse { echo, node }));
         }
@@ -133,18 +133,20 @@ impl World {
 
     fn ask_kernel(&mut self, index: usize, other: usize, pulse: &mut Taking) {
         let ways = pulse.links.iter().filter(|link| self.kernels_meet(index, other, **link)).count();
-        pulse.reached_since = pulse.reached_since.or(Some(self.now)).filter(|_| ways > 0);
+        pulse.reached_since = if ways > 0 { pulse.reached_since.or(Some(self.now)) } else { None };
         for _ in 0..ways {
             let echoes =
                 self.plan.icmp && pulse.pulser.wants_ping() && self.admits_icmp(other) && self.admits_icmp(index);
             let protocol = echoes.then_some(Protocol::Icmp).or(pulse.pulser.wants_arp().then_some(Protocol::Arp));
             let lost = pulse.dice.chance(self.weather.loss) || pulse.dice.chance(self.weather.loss);
             let arrives = self.now + 2 * pulse.dice.below(self.weather.delay_ms * MS + 1);
-            pulse.coming.extend(protocol.filter(|_| !lost).map(|protocol| (arrives, protocol)));
+            if !lost && let Some(protocol) = protocol {
+                pulse.coming.push((arrives, protocol));
+            }
         }
     }
 
-    /// S5, where a node starts a group in the moment of a verdict by the pulse.
+    /// Checks S5 when a node starts a group at the moment at which the host probe declares the peer dead.
     pub(crate) fn judge_pulse(&mut self, index: usize, group: GroupId) {
         let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
         let Some(Brain::Systole(core)) = &node.core else { return };
@@ -157,20 +159,27 @@ impl World {
         let waking = self.nodes[other].thawed_at.is_some_and(|at| self.now < at + UNASKED_NS);
         self.totals.pulseless_reached += u64::from(self.is_reached(other, 0) && !waking);
         self.totals.pulseless_waking += u64::from(self.is_reached(other, 0) && waking);
-        // Heart may not have read yet what hands found while it did not run.
-        let Some(pulse) = node.view.pulses[other].as_ref().filter(|_| node.away_at != Some(self.now)) else { return };
+        // After a stall, the heart process may not have read the latest results yet.
+        if node.away_at == Some(self.now) {
+            return;
+        }
+        let Some(pulse) = &node.view.pulses[other] else { return };
         let needed = (2 * watch.pulse_gap_ms.max(200) + 200) * MS / 100 * 98;
         let witnessed = watch.pulses_since(other, None).any(|found| found == Pulse::None { witnessed: true });
         let why = if pulse.reached_since.is_some_and(|since| since <= pulse.answered_at) {
-            "it was in reach all the time".to_owned()
+            "the peer was reachable throughout".to_owned()
         } else if self.now - pulse.answered_at < needed {
-            format!("it answered {} ms ago, and {} are needed", (self.now - pulse.answered_at) / MS, needed / MS)
+            format!(
+                "the peer replied {} ms ago, but {} ms of silence are required",
+                (self.now - pulse.answered_at) / MS,
+                needed / MS
+            )
         } else if !witnessed {
             "no neighbour answered either".to_owned()
         } else {
             return;
         };
-        let what = format!("{} takes {group} from a machine without a pulse: {why}", node.name);
+        let what = format!("{} takes {group} over after a failed host probe: {why}", node.name);
         self.oracle.break_rule(Invariant::S5, self.now, what);
     }
 }

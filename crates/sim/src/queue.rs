@@ -1,13 +1,12 @@
-//! What is still to happen, by its time; of what happens at one time the first that was put here comes first.
-//! Not here: what that is (world.rs).
+//! The queue of pending events, ordered by time and then by insertion.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// Only small keys are moved about when something is put in or taken out.
+/// A priority queue whose heap holds only small keys, so that the events themselves are never moved.
 #[derive(Debug, Clone)]
 pub(crate) struct Queue<T> {
-    /// When, the how many-th, and its place.
+    /// The time, the insertion count, and the index into `places`.
     order: BinaryHeap<Reverse<(u64, u64, usize)>>,
     places: Vec<Option<T>>,
     free: Vec<usize>,
@@ -29,7 +28,7 @@ impl<T> Queue<T> {
         self.order.push(Reverse((at, self.count, place)));
     }
 
-    /// When the first happens.
+    /// Returns the time of the earliest event.
     pub(crate) fn next_at(&self) -> Option<u64> {
         self.order.peek().map(|Reverse((at, ..))| *at)
     }
@@ -44,7 +43,7 @@ impl<T> Queue<T> {
         std::iter::from_fn(|| self.next_at().zip(self.due(u64::MAX))).collect()
     }
 
-    /// The first, if its time has come.
+    /// Removes the earliest event, if it is due.
     pub(crate) fn due(&mut self, now: u64) -> Option<T> {
         self.next_at().filter(|at| *at <= now)?;
         let Reverse((_, _, place)) = self.order.pop()?;

@@ -1,9 +1,8 @@
-//! Chance from a seed: the same numbers on every machine and in every build.
-//! Not here: what is done with it.
+//! A seeded random generator that gives the same numbers on every platform and in every build.
 
 use crate::clock::MS;
 
-/// A small generator (splitmix64). Good enough for misfortune, of no use for secrets.
+/// A splitmix64 generator. It is not cryptographically secure.
 #[derive(Debug, Clone)]
 pub struct Random {
     state: u64,
@@ -11,18 +10,18 @@ pub struct Random {
 }
 
 impl Random {
-    /// Every seed gives its own sequence, also those next to each other.
+    /// Creates a generator. Even adjacent seeds give unrelated sequences.
     pub fn new(seed: u64) -> Random {
         Random { state: seed ^ 0x5359_5354_4f4c_4531, steady: false }
     }
 
-    /// Spans are no longer thrown: each is the middle of what it may be, above a tenth of a second in whole tenths.
-    /// Stories then stay the same when something else begins to throw dice.
+    /// Makes `span` return the middle of its range, rounded down to whole tenths of a second if it is longer than one.
+    /// A scenario's timeline then does not change when other code draws more numbers.
     pub fn steady(&mut self) {
         self.steady = true;
     }
 
-    /// Any number.
+    /// Returns the next 64 random bits.
     pub fn number(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;
@@ -36,7 +35,7 @@ impl Random {
         self.number().checked_rem(end).unwrap_or(0)
     }
 
-    /// A place in something of that length.
+    /// Returns an index into a collection of this length.
     pub fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap_or(0)
     }
@@ -46,7 +45,7 @@ impl Random {
         self.below(1000) < per_mille
     }
 
-    /// A span in nanoseconds from milliseconds `from` to `to`, not always whole ones.
+    /// Returns a duration in nanoseconds, between `from` and `to` milliseconds.
     pub fn span(&mut self, from: u64, to: u64) -> u64 {
         if self.steady {
             let middle = u64::midpoint(from * MS, to * MS);

@@ -1,5 +1,5 @@
-//! What datagrams say: the real decoder, asked once for each of the last different ones.
-//! Not here: serial lines, whose bytes say something only with those before them.
+//! Decodes datagrams with the real decoder, and caches the results. Serial frames cannot be cached, because they depend
+//! on the preceding bytes.
 
 use crate::parcel::Parcel;
 use std::collections::VecDeque;
@@ -7,28 +7,27 @@ use std::sync::Arc;
 use systole_core::{Message, Refusal};
 use systole_wire::{Keys, decode_datagram, message};
 
-/// More than are on their way at a time.
+/// The size of the cache, which exceeds the number of datagrams in flight.
 const KNOWN_MAX: usize = 16;
 
-/// The message of a datagram, or what its refusal says of the sender.
+/// A decoded message, or the reason for its rejection if that concerns the sender.
 pub(crate) type Read = Result<Message, Option<Refusal>>;
 
-/// What the last datagrams said. That follows from their bytes and the keys alone, and each one reaches several nodes on
-/// several links.
+/// The results for recent datagrams. Each one reaches several nodes on several links, and its result depends only on
+/// its bytes and the keys.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reader {
     known: VecDeque<(Arc<[u8]>, bool, Read)>,
 }
 
 impl Reader {
-    /// What heart makes of a datagram. There are two sets of keys, the
-    /// right and the `wrong` ones.
+    /// Decodes a datagram. `wrong` tells which of the two sets of keys `keys` is.
     pub(crate) fn read(&mut self, parcel: &Parcel, keys: &Keys, wrong: bool) -> Read {
         if let Some(said) = parcel.said(wrong) {
             return Ok(said.clone());
         }
         let bytes = parcel.bytes();
-        // What is known is kept alive here, so the same place in memory is the same datagram.
+        // The cache keeps each buffer alive, so an equal pointer means the same datagram.
         let same = |(known, by, _): &&(Arc<[u8]>, bool, Read)| *by == wrong && Arc::ptr_eq(known, bytes);
         if let Some((_, _, said)) = self.known.iter().find(same) {
             return said.clone();

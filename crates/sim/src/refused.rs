@@ -1,6 +1,5 @@
-//! What heart makes of frames that it refuses: whose they seem to be, and whether they come from where that node is known
-//! to be. As the program does it (media/senders.rs); a machine of the simulator is a place of its own.
-//! Not here: the decoder, what the core makes of it.
+//! Attributes rejected frames to a peer as the daemon does: by the name in the frame, and by whether its source is
+//! known for that peer. Each simulated node is one source.
 
 use crate::clock::MS;
 use crate::network::Medium;
@@ -9,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use systole_core::{Input, NodeName, Refusal};
 use systole_wire::bears_name;
 
-/// Of each node no more is passed on than one frame in so long, or in a keepalive where that is less.
+/// At most one rejected frame of each peer is reported in this interval, or in a keepalive if that is shorter.
 const PAUSE_NS: u64 = 100 * MS;
 
-/// What one heart knows of places.
+/// One heart process's knowledge of where frames come from.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Places {
-    /// Machines from which a frame of the node was believed.
+    /// The sources from which a frame of each peer was accepted.
     believed: BTreeSet<(usize, NodeName)>,
-    /// When one was last passed on, by its node and whether from its place.
+    /// When a rejected frame was last reported, by peer and by whether its source was known.
     passed: BTreeMap<(NodeName, bool), u64>,
 }
 
@@ -30,7 +29,7 @@ impl Places {
 }
 
 impl World {
-    /// A frame was refused by a heart.
+    /// Reports a rejected frame to the core, subject to the rate limit.
     pub(crate) fn refuse(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8], why: Refusal) {
         let (nodes, pause) = (&self.nodes, PAUSE_NS.min(self.keepalive_ns()));
         let me = &nodes[to].name;

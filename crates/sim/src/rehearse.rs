@@ -1,6 +1,5 @@
-//! Rehearsals: what happens to one cluster, from its files alone, when this or that fails; every single fault, every
-//! pair, and the protection level that follows. Figures are the truth of the simulated world, not what nodes believe.
-//! Not here: the faults (catalogue.rs), one run (trial.rs), sentences (telling.rs), the level (level.rs).
+//! Rehearsals: simulates every single fault and every pair of faults for one configuration, and derives its protection
+//! level. All figures describe the actual state of the simulated world, not what the nodes believe.
 
 mod catalogue;
 mod kinds;
@@ -28,14 +27,14 @@ pub use pairs::{Pair, Summary};
 pub use telling::{sentence, span};
 pub use trial::{Course, Row, Stands};
 
-/// Two nodes that hold a group for at most so long hand it over; longer, they are two masters.
+/// The longest time for which two nodes may hold a group during a handover. Anything longer is a split brain.
 pub const TWO_MASTERS_MS: u64 = 500;
 
-/// A cluster of that plan in which everything is served and quiet, ready for something to happen.
+/// A healthy, idle simulated cluster, from which every run of a rehearsal starts.
 #[derive(Debug)]
 pub struct Stage {
     world: World,
-    /// Nodes that serve something.
+    /// The nodes that run at least one group.
     pub owners: Vec<usize>,
     cast: kinds::Cast,
 }
@@ -43,24 +42,25 @@ pub struct Stage {
 /// One run of a situation.
 #[derive(Debug)]
 pub struct Timeline {
-    /// Seconds since the first act, the source, and the event. A node's events are its log lines, and `=` is the truth.
+    /// Seconds since the first action, the source, and the event. The source is a node, `*` for an action, or `=` for
+    /// the actual state.
     pub lines: Vec<(f64, String, String)>,
     /// The outcome of this very run for each group.
     pub courses: Vec<Course>,
 }
 
-/// A cluster that does not even get as far as that.
+/// The cluster fails to start a group even without any fault.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("simulated on these files, {group} is not served although nothing is wrong")]
+#[error("cannot simulate this configuration: {group} does not run even without a fault; run `systole check`")]
 pub struct NeverServed {
     pub group: String,
 }
 
 impl Stage {
-    /// Starts all nodes of a plan and lets them settle.
+    /// Starts all nodes and waits until the cluster is stable.
     ///
     /// # Errors
-    /// When a group is not served then.
+    /// A group is not running by then.
     pub fn set(plan: Plan) -> Result<Stage, NeverServed> {
         let (timing, cast) = (plan.timing(), kinds::Cast::whole(&plan));
         let mut world = World::new(plan, 1, false);
@@ -73,7 +73,7 @@ impl Stage {
         let stands: Vec<Stands> = (0..world.plan.groups().len()).map(|group| trial::stands(&world, group)).collect();
         for (group, stands) in stands.iter().enumerate() {
             if !matches!(stands, Stands::On(_)) {
-                return Err(NeverServed { group: world.plan.groups()[group].key.clone() });
+                return Err(NeverServed { group: world.plan.groups()[group].label().to_owned() });
             }
         }
         let owns = |node: &usize| stands.contains(&Stands::On(*node));
@@ -82,22 +82,23 @@ impl Stage {
         Ok(Stage { world, owners, cast })
     }
 
-    /// The plan it was set from.
+    /// Returns the description of the cluster.
     pub fn plan(&self) -> &Plan {
         &self.world.plan
     }
 
-    /// Where a group runs while nothing is wrong.
+    /// Returns where a group runs in the healthy cluster.
     pub fn owner(&self, group: usize) -> Stands {
         trial::stands(&self.world, group)
     }
 
-    /// All that is rehearsed here.
+    /// Returns all faults and planned actions that apply to this cluster.
     pub fn catalogue(&self) -> Vec<Incident> {
         catalogue::catalogue(self.plan(), &self.owners)
     }
 
-    /// Each of these by itself, with several dice, on `jobs` threads. `progress` hears how many of how many are done.
+    /// Simulates each incident alone with several random seeds, on `jobs` threads. `progress` receives the number done
+    /// and the total.
     pub fn singles(&self, incidents: Vec<Incident>, jobs: usize, progress: impl Fn(usize, usize)) -> Vec<Row> {
         let courses =
             spread(incidents.len(), jobs, |n| self.courses(&incidents[n].acts, incidents[n].lasts_ms), progress);
@@ -105,13 +106,13 @@ impl Stage {
         rows.map(|(incident, runs)| Row { incident, runs }).collect()
     }
 
-    /// One situation that somebody made up.
+    /// Simulates a user-defined sequence of actions with several random seeds.
     pub fn situation(&self, name: String, acts: Vec<Step>) -> Row {
         let runs = self.courses(&acts, None);
         Row { incident: Incident { what: name.clone(), name, kind: Kind::Other, acts, lasts_ms: None }, runs }
     }
 
-    /// One run of such a situation, moment by moment.
+    /// Simulates a sequence of actions once, and records its events.
     pub fn timeline(&self, acts: &[Step]) -> Timeline {
         let trial::Watched { chronicle, end, courses } = trial::watch(&self.world, acts);
         let begun = self.world.now;
@@ -133,7 +134,7 @@ impl Stage {
     }
 }
 
-/// Does `count` pieces of work on some threads; the results in their order.
+/// Runs `work` for each index below `count` on `jobs` threads, and returns the results in index order.
 fn spread<T: Send>(
     count: usize,
     jobs: usize,

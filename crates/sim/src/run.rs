@@ -1,5 +1,4 @@
-//! A script from beginning to end: its acts at their times, and then what must be true.
-//! Not here: many of them (hunt.rs), and where scripts come from.
+//! Runs one script: applies its actions at their times, then makes the final checks.
 
 use crate::clock::{MS, SECOND};
 use crate::fault::{Fault, Injected};
@@ -8,17 +7,17 @@ use crate::oracle::{Invariant, Violation, endings, outage, ready};
 use crate::script::{Ending, Script};
 use crate::tape::Tape;
 use crate::totals::Totals;
-use crate::world::World;
+use crate::world::{TraceLine, World};
 use std::time::Duration;
 use systole_core::record::Entry;
 use systole_core::{Ask, Condition};
 
-/// Longest work of an agent that began before everything was mended, and longest pause before a new start.
+/// The longest time for which an agent or a retry delay outlasts the repair of all faults.
 const LEFTOVERS: u64 = 25 * SECOND;
 /// A clock that is wrong by more than this, in parts per billion, is a fault.
 const CLOCK_ERROR: i64 = 100_000;
 
-/// How a run went.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Report {
     pub seed: u64,
@@ -26,18 +25,18 @@ pub struct Report {
     pub simulated_ns: u64,
     pub injected: Injected,
     pub totals: Totals,
-    /// Starts of groups.
+    /// The number of group starts.
     pub starts: u64,
-    /// Empty unless asked for.
-    pub story: Vec<String>,
+    /// The trace, which is empty unless requested.
+    pub story: Vec<TraceLine>,
 }
 
-/// Runs a seed; `told` keeps the story.
+/// Runs the script of a seed. `told` enables the trace.
 pub fn run(seed: u64, told: bool) -> Report {
     Report { seed, ..play(&draw(seed), told) }
 }
 
-/// Runs a seed of misfortunes that must move nothing.
+/// Runs a seed of harmless faults, which must move no group.
 pub fn run_harmless(seed: u64, told: bool) -> Report {
     let (boot, rest) = draw_harmless(seed);
     let story = |world: &mut World| {
@@ -46,8 +45,10 @@ pub fn run_harmless(seed: u64, told: bool) -> Report {
         let before = (world.starts, world.stops);
         live(world, &rest)?;
         if before != (world.starts, world.stops) {
-            let what =
-                format!("{before:?} starts and stops became {:?}, and nothing had failed", (world.starts, world.stops));
+            let what = format!(
+                "(starts, stops) rose from {before:?} to {:?} under harmless faults",
+                (world.starts, world.stops)
+            );
             world.oracle.break_rule(Invariant::L8, world.now, what);
         }
         world.look()
@@ -68,13 +69,13 @@ pub fn run_ready(seed: u64, told: bool) -> Report {
     Report { seed, ..play_in(World::new(boot.plan.clone(), boot.dice, told), story).0 }
 }
 
-/// Runs a seed in which no group may be taken by the pulse from a machine that clients reach.
+/// Runs a seed in which the host probe must not cause a failover from a node that clients reach.
 pub fn run_pulse(seed: u64, told: bool) -> Report {
     let script = draw_pulse(seed);
     let story = |world: &mut World| {
         live(world, &script)?;
         if world.totals.pulseless_reached > 0 {
-            let what = "a group was taken by the pulse from a machine that clients reached".to_owned();
+            let what = "the host probe caused a failover from a node that clients reached".to_owned();
             world.oracle.break_rule(Invariant::S5, world.now, what);
         }
         world.look()
@@ -89,7 +90,8 @@ pub fn run_interruption(seed: u64, told: bool) -> Report {
     Report { seed, ..play_in(World::new(script.plan.clone(), script.dice, told), story).0 }
 }
 
-/// Runs a seed of a pair with copies or fences. When all is mended, every group runs and every copy is complete.
+/// Runs a seed of a pair with replicas or fence devices. After the repair, every group must run and every replica be in
+/// sync.
 pub fn run_data(seed: u64, told: bool) -> Report {
     let script = draw_data(seed);
     let story = |world: &mut World| {
@@ -97,7 +99,7 @@ pub fn run_data(seed: u64, told: bool) -> Report {
         world.mend();
         world.run(LEFTOVERS + 40 * SECOND)?;
         end_of_peace(world)?;
-        // The node with the right may have forgotten it.
+        // The node with the write grant may have lost its record of it.
         if world.data.iter().any(|data| data.excused || data.forgot != [false; 2]) {
             world.run(3 * nanos(world.plan.timing().deadtime()) + 30 * SECOND)?;
             if world.with_copies().into_iter().any(|group| world.nodes.iter().all(|node| !node.resources[group].holds))
@@ -112,12 +114,12 @@ pub fn run_data(seed: u64, told: bool) -> Report {
     Report { seed, ..play_in(World::new(script.plan.clone(), script.dice, told), story).0 }
 }
 
-/// Plays a script; `told` keeps the story.
+/// Runs a script. `told` enables the trace.
 pub fn play(script: &Script, told: bool) -> Report {
     play_in(World::new(script.plan.clone(), script.dice, told), |world| live(world, script)).0
 }
 
-/// Plays a script and records one of its nodes, counted from 0: a recording for each life.
+/// Runs a script and records one node. Returns one recording for each of its incarnations.
 pub fn play_recorded(script: &Script, node: usize) -> (Report, Vec<Vec<Entry>>) {
     let mut world = World::new(script.plan.clone(), script.dice, false);
     world.tape = Some(Tape::new(node));
@@ -138,7 +140,7 @@ fn play_in(mut world: World, story: impl FnOnce(&mut World) -> Result<(), Violat
     (Report { seed: 0, violation, simulated_ns: world.now, injected: world.injected, totals, starts, story }, tape)
 }
 
-/// What each node would answer to `systole status`.
+/// Adds each node's status to the trace.
 fn tell_how_it_stands(world: &mut World) {
     for index in 0..world.nodes.len() {
         if let Some(status) = world.status_of(index) {
@@ -147,7 +149,7 @@ fn tell_how_it_stands(world: &mut World) {
     }
 }
 
-/// The acts at their times, then the ending.
+/// Applies the actions at their times, then the ending.
 pub(crate) fn live(world: &mut World, script: &Script) -> Result<(), Violation> {
     if script.plan.clock_errors.iter().any(|error| error.abs() > CLOCK_ERROR) {
         world.injected.count(Fault::ClockRate);
@@ -158,7 +160,7 @@ pub(crate) fn live(world: &mut World, script: &Script) -> Result<(), Violation> 
     for step in &script.acts {
         world.run((step.at_ms * MS).saturating_sub(world.now))?;
         world.act(&step.act);
-        // Not by dice: a question more must change nothing else.
+        // Pick the node without the random generator, so that a status request changes nothing else.
         world.ask_status((world.starts + world.stops) as usize % world.nodes.len());
         world.look()?;
     }
@@ -176,7 +178,7 @@ pub(crate) fn live(world: &mut World, script: &Script) -> Result<(), Violation> 
             }
             endings::hand_over(world)?;
             at_rest(world)?;
-            // A clock that went back gives an old one a few seconds more at a start.
+            // If the wall clock was set back, a restart revives an old maintenance for a few seconds.
             end_of_peace(world)?;
             world.demand_majority()?;
             if world.plan.judges_silence() { endings::lose_one(world) } else { endings::lose_some(world) }
@@ -184,7 +186,7 @@ pub(crate) fn live(world: &mut World, script: &Script) -> Result<(), Violation> 
     }
 }
 
-/// Maintenance ends by itself, whatever has happened, and then the same is asked of the cluster as without one.
+/// Waits for any maintenance to end, which it must do by itself whatever has happened.
 fn end_of_peace(world: &mut World) -> Result<(), Violation> {
     while world.peace_left() > 0 {
         world.run(world.peace_left())?;
@@ -192,7 +194,7 @@ fn end_of_peace(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// L2 and L8: after the operator has had failures forgotten, every group runs once, and then nothing moves any more.
+/// Checks L2 and L8: after `systole cleanup`, every group runs on exactly one node, and then nothing moves.
 pub(crate) fn converge(world: &mut World) -> Result<(), Violation> {
     for node in 0..world.nodes.len() {
         world.ask(node, Ask::Cleanup { group: None });
@@ -208,18 +210,19 @@ pub(crate) fn converge(world: &mut World) -> Result<(), Violation> {
     served(world, Invariant::L2)?;
     let late = if goes_home_late(world) { world.homecomings - home } else { 0 };
     if (before.0 + late, before.1 + late) != (world.starts, world.stops) {
-        let what = format!("{before:?} starts and stops became {:?} in quiet", (world.starts, world.stops));
+        let what =
+            format!("(starts, stops) rose from {before:?} to {:?} without any fault", (world.starts, world.stops));
         world.oracle.break_rule(Invariant::L8, world.now, what);
     }
     world.look()
 }
 
-/// What was moved because of ping nodes or neighbours goes home after pauses that grow with each move.
+/// May a failback still be pending? After a move because of ping nodes or neighbours, its delay grows with each move.
 fn goes_home_late(world: &World) -> bool {
     !world.hosts.is_empty() || world.cut_off > 0
 }
 
-/// There a group may be on its way home at any moment: it arrives first.
+/// Lets a delayed failback finish, since one may be in progress at any moment.
 fn at_rest(world: &mut World) -> Result<(), Violation> {
     let under_way = |w: &World| w.nodes.iter().flat_map(|n| &n.resources).any(|r| r.job.is_some());
     for _ in 0..if goes_home_late(world) { 20 } else { 0 } {
@@ -230,7 +233,7 @@ fn at_rest(world: &mut World) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Is every group held by exactly one node, and does all of it run there?
+/// Checks that every group is held by exactly one node, and runs completely there.
 pub(crate) fn served(world: &mut World, invariant: Invariant) -> Result<(), Violation> {
     for group in 0..world.plan.groups().len() {
         let of = |n: &crate::node::Node| n.resources.get(group).is_some_and(|r| r.holds);
@@ -238,7 +241,7 @@ pub(crate) fn served(world: &mut World, invariant: Invariant) -> Result<(), Viol
         let holders: Vec<&str> = world.nodes.iter().filter(|n| of(n)).map(|n| n.name.as_str()).collect();
         let whole = world.nodes.iter().filter(|n| of(n) && runs(n)).count();
         if holders.len() != 1 || whole != 1 {
-            let what = format!("group {group} is held by {holders:?} and runs whole on {whole} node(s)");
+            let what = format!("group {group} is held by {holders:?} and runs completely on {whole} node(s)");
             world.oracle.break_rule(invariant, world.now, what);
         }
     }

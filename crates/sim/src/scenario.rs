@@ -1,5 +1,5 @@
-//! Scenarios: a directory with files of a cluster, a story that is played on it, and what must come of it.
-//! Not here: the words of a story (scenario/story.rs), of what came of it (scenario/telling.rs), the comparison (tests/).
+//! Scenarios: directories with a story, an optional configuration, and the expected timeline. See tests/scenarios.rs
+//! for the comparison.
 
 mod details;
 mod files;
@@ -20,32 +20,32 @@ use thiserror::Error;
 pub use files::files;
 pub use story::{Already, Line, Story};
 
-/// A scenario that was read.
+/// A parsed scenario.
 #[derive(Debug, Clone)]
 pub struct Scenario {
     pub plan: Plan,
     pub story: Story,
 }
 
-/// What came of it.
+/// The result of running a scenario.
 #[derive(Debug, Clone)]
 pub struct Played {
-    /// In the words of `expected.txt`.
+    /// The text to compare with `expected.txt`.
     pub told: String,
     pub violation: Option<Violation>,
     pub chronicle: Chronicle,
-    /// How long it took, in nanoseconds of the world.
+    /// The world time at the end of the run, in nanoseconds.
     pub end: u64,
 }
 
-/// Why there is no scenario in a directory.
+/// The reason why a scenario cannot be loaded.
 #[derive(Debug, Error)]
 pub enum Unplayable {
-    #[error("{file} cannot be read: {why}")]
+    #[error("cannot read {file}: {why}")]
     Unreadable { file: String, why: io::Error },
-    #[error("the files of {node} make no cluster:\n{why}")]
+    #[error("the configuration of {node} is invalid:\n{why}")]
     Refused { node: String, why: crate::plan::Refused },
-    #[error("the files of {node} name other nodes, groups or media than those of the first node")]
+    #[error("the configuration of {node} has other nodes, groups or links than the common one")]
     Unlike { node: String },
     #[error("story.txt: {0}")]
     Misread(#[from] crate::script::Misread),
@@ -55,10 +55,10 @@ impl Scenario {
     /// Reads `story.txt` and the configuration. A node whose files differ has its own: `ha.cf.NODE`, `haresources.NODE`.
     ///
     /// # Errors
-    /// What is missing or not understood.
+    /// A file is missing or invalid.
     pub fn read(dir: &Path) -> Result<Scenario, Unplayable> {
         let (ha_cf, haresources) = files(dir)?;
-        let mut plan = Plan::from_files(&ha_cf, &haresources).map_err(|why| refused("all", why))?;
+        let mut plan = Plan::from_files(&ha_cf, &haresources).map_err(|why| refused("all nodes", why))?;
         for index in 0..plan.count() {
             let name = plan.name(index).to_string();
             let own = |file: &str| {
@@ -78,7 +78,7 @@ impl Scenario {
         Ok(Scenario { plan, story })
     }
 
-    /// Plays it. Agents take their usual time, and nothing is started again that the story does not start.
+    /// Runs the scenario. Agents take fixed times, and no service manager restarts a daemon.
     pub fn play(&self) -> Played {
         let mut world = World::new(self.plan.clone(), self.story.dice, false);
         world.random.steady();
@@ -108,7 +108,8 @@ fn text(dir: &Path, file: &str) -> Result<String, Unplayable> {
     fs::read_to_string(dir.join(file)).map_err(unreadable)
 }
 
-/// Gives one node what other files say; the world has one list of nodes, groups and media for all.
+/// Gives one node its settings from `other`. Fails if the nodes, groups or links differ, since the world has one list
+/// of each.
 fn adopt(plan: &mut Plan, index: usize, other: &Plan) -> Option<()> {
     let settings = other.settings.get(index)?.clone();
     let ours = plan.settings.get_mut(index)?;

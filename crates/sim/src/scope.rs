@@ -1,6 +1,5 @@
-//! Small scopes, gone through wholly: everything that can become of the first frames of a situation, and every moment of
-//! it at which something can break. What chance would find late or never is found here at once.
-//! Not here: the situations (scope/situation.rs).
+//! Exhaustive search in small scopes: every fate of the first frames of a situation, and a fault after each of its
+//! events. This finds races that random seeds would find late or never.
 
 mod situation;
 
@@ -19,21 +18,21 @@ pub use situation::Situation;
 pub const FRAMES: u32 = 12;
 /// The number of frames that are delivered, lost, late or doubled, in all combinations.
 pub const TURNED_FRAMES: u32 = 6;
-/// The number of events at which a breakage is tried.
+/// The number of events after which a fault is injected.
 pub const EVENTS: u32 = 200;
 
-/// One way in which a situation can go.
+/// One variation of a situation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Case {
     /// Bit n tells whether frame n is lost.
     Losses(u32),
-    /// Two bits tell what becomes of frame n.
+    /// Each two bits select the fate of one frame.
     Turns(u32),
     /// `breakage` hits `node` after `event` events.
     Breaks { event: u32, breakage: Breakage, node: usize },
 }
 
-/// What breaks.
+/// The fault that is injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Breakage {
     Power,
@@ -72,10 +71,11 @@ pub struct Broken {
     pub violation: Violation,
 }
 
-/// Goes through every `stride`th case of a situation; gives their number, and the first that breaks a rule.
+/// Simulates every `stride`th case of a situation. Returns the number of cases, and the first that violates an
+/// invariant.
 ///
 /// # Errors
-/// The situation itself breaks a rule before anything is done to it.
+/// The situation violates an invariant without any variation.
 pub fn explore(situation: Situation, stride: usize) -> Result<(u64, Option<Broken>), Violation> {
     let world = situation.begin(false)?;
     let losses = (0..1 << FRAMES).map(Case::Losses).step_by(stride);
@@ -104,17 +104,17 @@ pub fn explore(situation: Situation, stride: usize) -> Result<(u64, Option<Broke
     Ok((count, None))
 }
 
-/// The story of one case.
+/// Returns the trace of one case.
 ///
 /// # Errors
-/// The situation itself breaks a rule before anything is done to it.
+/// The situation violates an invariant without any variation.
 pub fn tell(situation: Situation, case: Case) -> Result<Vec<String>, Violation> {
     let mut world = situation.begin(true)?;
     let story = |mut world: World, done: Result<(), Violation>| {
         if let Err(violation) = done {
             world.tell(|_| violation.to_string());
         }
-        world.story.take().unwrap_or_default()
+        world.story.take().into_iter().flatten().map(|line| line.text).collect::<Vec<_>>()
     };
     world.tell(|_| format!("{situation:?}: {case}"));
     if let Case::Breaks { event, breakage, node } = case {
@@ -161,7 +161,7 @@ fn fates_of_turns(code: u32) -> Vec<Fate> {
     (0..TURNED_FRAMES).filter_map(|n| TURNS.get((code >> (2 * n) & 3) as usize).copied()).collect()
 }
 
-/// Runs on without any further misfortune: safety all the time, then L2 and L8.
+/// Continues without further faults, checking safety throughout, and then L2 and L8.
 fn settle(world: &mut World) -> Result<(), Violation> {
     let timing = world.plan.timing();
     let dead = nanos(timing.deadtime());
@@ -175,7 +175,8 @@ fn settle(world: &mut World) -> Result<(), Violation> {
     let before = (world.starts, world.stops);
     world.run(2 * dead)?;
     if before != (world.starts, world.stops) {
-        let what = format!("{before:?} starts and stops became {:?} in quiet", (world.starts, world.stops));
+        let what =
+            format!("(starts, stops) rose from {before:?} to {:?} without any fault", (world.starts, world.stops));
         world.oracle.break_rule(Invariant::L8, world.now, what);
     }
     world.look()

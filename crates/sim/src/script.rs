@@ -1,7 +1,7 @@
-//! A run on paper: which cluster, and what is done to it when. Everything that chooses (a seed, a story in a file, a
-//! rehearsal) makes a script; one thing plays it (run.rs). Being values, scripts can be shortened and told.
-//! Not here: the words of a script (script/text.rs), and what an act does (acting.rs).
+//! Scripts: a cluster and the timed actions applied to it. Seeds, stories and rehearsals all produce actions as plain
+//! values, so that they can be printed and shrunk. See acting.rs for their effects.
 
+mod error;
 mod faults;
 mod text;
 mod trouble;
@@ -10,17 +10,18 @@ use crate::fault::Fault;
 use crate::plan::Plan;
 use systole_core::Ask;
 
+pub use error::ScriptError;
 pub use text::{Misread, read, words};
 pub use trouble::{Ailment, FenceFault, Misdeed, Trouble};
 
-/// A cluster, the dice of its wires and agents, and acts in the order of their times.
+/// A cluster, a random seed, and actions in chronological order.
 #[derive(Debug, Clone)]
 pub struct Script {
-    /// Of the dice that are thrown while it is played; what is done and when is in the acts.
+    /// The seed for packet loss, latencies and the durations of agents. It does not affect the actions.
     pub dice: u64,
     pub plan: Plan,
     pub acts: Vec<Step>,
-    /// What must be true at the end.
+    /// The checks after the last action.
     pub ending: Ending,
 }
 
@@ -37,18 +38,18 @@ pub struct Step {
 pub enum Ending {
     /// `ms` milliseconds after the last act.
     After { ms: u64 },
-    /// Everything is mended, and then it must serve, stay quiet, and survive the loss of one node.
+    /// All faults are repaired. The cluster must then run every group, stay stable, and survive the loss of one node.
     Mended,
 }
 
-/// Something that is done to the cluster. Nodes, links and groups by their place in the plan.
+/// An action on the cluster. Nodes, links and groups are indexes into the plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
-    /// Heart is started, if it does not run.
+    /// Starts the daemon, unless it is running.
     Boot {
         node: usize,
     },
-    /// The machine loses power, and has it again after that time, or never.
+    /// Cuts the node's power, and restores it after `back_ms`, if given.
     PowerCut {
         node: usize,
         back_ms: Option<u64>,
@@ -59,77 +60,76 @@ pub enum Act {
     KillHands {
         node: usize,
     },
-    /// Heart does not run for that time.
+    /// Stalls the heart process.
     Pause {
         node: usize,
         ms: u64,
     },
-    /// Heart and hands are killed at once, so that nobody lets go; heart is started again after that time, or never.
+    /// Kills both processes at once, so that neither releases anything. Restarts the daemon after `back_ms`, if given.
     KillBoth {
         node: usize,
         back_ms: Option<u64>,
     },
-    /// The operator asks.
+    /// An operator runs a command.
     Ask {
         node: usize,
         ask: Ask,
     },
-    /// An attacker plays old frames again.
+    /// An attacker replays recorded frames.
     Replay {
         to: usize,
     },
-    /// The same with frames that were not delivered when they were said.
+    /// An attacker replays frames that were never delivered.
     ReplayUnheard {
         to: usize,
     },
-    /// Heart is killed, and hears nothing but recordings when it begins.
+    /// Kills the heart process, and replays recorded frames to it as it restarts.
     ReplayNewborn {
         to: usize,
     },
-    /// Somebody who has the key speaks in the name of a node, from its future.
+    /// An attacker with the key forges a message of a node, numbered far ahead.
     Forge {
         from: usize,
         to: usize,
-        /// In a later life, not only with a later number.
+        /// Raises the generation instead of the sequence number.
         life: bool,
     },
-    /// Somebody without the key speaks in the name of a node: goodbyes, claims, questions of an old standby.
+    /// An attacker without the key forges shutdown messages, claims and legacy standby requests.
     Keyless {
         from: usize,
         to: usize,
     },
-    /// Frames that are cut off, glued together or made up.
+    /// Delivers truncated, concatenated or corrupted frames.
     Malformed {
         to: usize,
     },
-    /// An administrator takes the address and a service of a group away with his own hands.
+    /// An operator manually removes the address and stops a service of a group.
     ByHand {
         node: usize,
         group: usize,
     },
-    /// The next write of what heart keeps fails once.
+    /// The next write to the state directory fails.
     SyncFails {
         node: usize,
     },
-    /// No heart runs for that time.
+    /// Stalls the heart process on all nodes.
     PauseAll {
         ms: u64,
     },
-    /// The whole machine stands still, and its clock with it: nothing on it answers, its addresses included. After a
-    /// suspend it knows; a virtual machine does not.
+    /// Freezes the whole node, including its clock and its addresses. With `told` the node notices afterwards, as after
+    /// a suspend; a paused VM does not.
     Freeze {
         node: usize,
         ms: u64,
         told: bool,
     },
-    /// What heart keeps on disk is harmed; seen at its next start.
+    /// Damages persistent state, which the daemon notices at its next start.
     Harm {
         node: usize,
         harm: Harm,
     },
-    /// The machine loses power, and what it kept and its clock go back to where its present life began, as with a disk that
-    /// is read anew at each start: the next life has the same number. Somebody has recorded the answers to this one, and
-    /// they are the first that the next one hears.
+    /// Cuts the power and reverts disk and clock, as on a read-only image, so that the next incarnation reuses the
+    /// generation number. An attacker then replays the responses that the previous incarnation received.
     Anew {
         node: usize,
         back_ms: u64,
@@ -139,7 +139,7 @@ pub enum Act {
         node: usize,
         seconds: i64,
     },
-    /// The same is asked of all nodes at once.
+    /// An operator runs the same command on all nodes at once.
     AskAll {
         ask: Ask,
     },
@@ -147,37 +147,37 @@ pub enum Act {
     Reload {
         node: usize,
     },
-    /// Something that lasts; without a time until everything is mended.
+    /// Starts a fault that lasts for `ms`, or until everything is repaired.
     Trouble {
         trouble: Trouble,
         ms: Option<u64>,
     },
-    /// The application of a group is to be led there from now on.
+    /// Moves the leader of the application that a group follows to this node.
     Lead {
         node: usize,
         group: usize,
     },
-    /// A witness machine is restarted, or a folder is emptied.
+    /// Restarts the witness host, or empties the witness store.
     WitnessForgets,
-    /// Everything is mended: wires, agents, pauses, power.
+    /// Repairs all faults: links, agents, stalls and power.
     Mend,
 }
 
-/// What becomes of the files of a state directory.
+/// Damage to the persistent state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Harm {
     /// Its replicas lose their newest commits, as with a write cache at a power cut. The state directory is intact.
     LogTail,
-    /// All of them are gone.
+    /// All state files are lost.
     Lost,
-    /// One cannot be read.
+    /// One state file is unreadable.
     Torn,
-    /// They are those of the first start again.
+    /// The state files are restored to their contents at the first start.
     Old,
 }
 
 impl Act {
-    /// Which fault it is; starting and mending are none.
+    /// Returns the kind of fault, or `None` for booting and repairing.
     pub fn fault(&self) -> Option<Fault> {
         Some(match self {
             Act::Boot { .. } | Act::Mend => return None,
@@ -214,7 +214,7 @@ impl Act {
 }
 
 impl Act {
-    /// How long it lasts, where that can be chosen.
+    /// Returns the duration, if the action has one that can be shrunk.
     pub(crate) fn length_ms(&self) -> Option<u64> {
         self.clone().length_mut().copied()
     }

@@ -1,36 +1,35 @@
-//! A serial line as the product uses it (media/serial_line.rs): slow, and a newer beat takes the place of one that still waits.
-//! Not here: cut cables, lost and damaged bytes (network.rs).
+//! The send queue of a serial link. As in the daemon, a newer heartbeat replaces one that is still waiting.
 
 use crate::clock::{MS, SECOND};
 use crate::parcel::Parcel;
 use systole_core::Body;
 
-/// A beat waits while the line is busy for longer.
+/// A heartbeat waits while the link's backlog is longer than this.
 pub(crate) const QUEUE: u64 = 50 * MS;
 
-/// One direction.
+/// One direction of a serial link.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Line {
     busy_until: u64,
-    /// Beats that had to wait, and have not arrived yet.
+    /// The heartbeats that had to wait and have not arrived yet.
     waited: Vec<Beat>,
 }
 
 #[derive(Debug, Clone)]
 struct Beat {
-    /// Until then a newer one takes its place.
+    /// A newer heartbeat can replace this one until then.
     until: u64,
     arrives: u64,
     newer: Option<Parcel>,
 }
 
 impl Line {
-    /// How long it takes to arrive, unless it is not sent, or in the place of another one.
+    /// Queues a frame, and returns its transit time. Returns `None` if it is dropped or replaces a waiting heartbeat.
     pub(crate) fn takes(&mut self, said: &Body, parcel: &Parcel, baud: u64, now: u64) -> Option<u64> {
         let begins = self.busy_until.max(now);
         let arrives = begins + parcel.len() as u64 * 10 * SECOND / baud;
         match said {
-            // The line brings enough else to be known by.
+            // The traffic on a busy link already makes this node known.
             Body::ReqNodes if begins > now => return None,
             Body::Status { .. } => {
                 if let Some(older) = self.waited.last_mut().filter(|older| older.until > now) {
@@ -56,7 +55,7 @@ impl Line {
         }
     }
 
-    /// What arrives in the place of a parcel.
+    /// Returns the frame that actually arrives: `parcel`, or the heartbeat that replaced it.
     pub(crate) fn brings(&mut self, parcel: Parcel, now: u64) -> Parcel {
         let waited = self.waited.iter_mut().find(|beat| beat.arrives == now);
         waited.and_then(|beat| beat.newer.take()).unwrap_or(parcel)

@@ -1,18 +1,18 @@
-//! Services that die or hang while they run, as hands sees it: at once by the end of a process, or when a deadline and one
-//! repeat are over. Not here: jobs (jobs.rs), what the cores make of it.
+//! Services that crash or hang, and their detection by the hands process: a crash at once, a hang after two failed
+//! health checks.
 
 use crate::clock::SECOND;
 use crate::oracle::Invariant;
 use crate::world::{Happening, World};
 use systole_core::{Condition, Input, JobId};
 
-/// Period, deadline and repeat of the check of a page, at most.
+/// The shortest and longest time in milliseconds until an HTTP health check detects a hang.
 const HANG_SEEN: (u64, u64) = (10_000, 20_000);
-/// From the moment in which hands has seen it to the start, the move, or the word that nobody can.
+/// The time within which the core must react to a reported failure.
 const SEEN_TO: u64 = SECOND;
 
 impl World {
-    /// The service of a group on a node is no more, if it runs there.
+    /// Makes the service of a group fail on a node, if it runs there.
     pub(crate) fn service_fails(&mut self, index: usize, group: usize) {
         let is_warm = self.is_warm(group);
         let resource = &mut self.nodes[index].resources[group];
@@ -31,7 +31,7 @@ impl World {
         self.notice(index, group);
     }
 
-    /// Hands will see it, if it is there.
+    /// Schedules the detection of a failed service.
     pub(crate) fn notice(&mut self, index: usize, group: usize) {
         let resource = &self.nodes[index].resources[group];
         let Some(down) = resource.down else { return };
@@ -44,14 +44,14 @@ impl World {
         self.push(self.now + span, Happening::Seen { node: index, hands_life, group, down });
     }
 
-    /// A new hands watches what it has found.
+    /// Resumes monitoring after a restart of the hands process.
     pub(crate) fn watch_again(&mut self, index: usize) {
         for group in 0..self.nodes[index].resources.len() {
             self.notice(index, group);
         }
     }
 
-    /// A start has ended well: where services die again and again, this one will too.
+    /// Schedules the next failure after a successful start, while the fault is active.
     pub(crate) fn service_runs(&mut self, index: usize, group: usize, job: JobId) {
         let resource = &self.nodes[index].resources[group];
         let runs = resource.holds || self.is_warm(group) && resource.warm;
@@ -80,13 +80,13 @@ impl World {
             return;
         }
         let id = node.settings.groups[group].id;
-        self.tell(|w| format!("{}: hands sees that the service of group {group} is down", w.nodes[index].name));
+        self.tell(|w| format!("{}: detects that the service of group {group} is down", w.nodes[index].name));
         self.nodes[index].resources[group].told = Some(down);
-        self.input(index, Input::ResourceFailed { group: id, why: "apache2: it has ended".into() });
+        self.input(index, Input::ResourceFailed { group: id, why: "apache2: the process exited".into() });
         self.push(self.now + SEEN_TO, Happening::SeenTo { node: index, hands_life, group, down });
     }
 
-    /// L11: what hands has reported is seen to at once: started anew, or stopped.
+    /// Checks L11: a service that was reported as failed is restarted or stopped at once.
     pub(crate) fn judge_service(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
@@ -95,7 +95,7 @@ impl World {
             || node.hands_life != hands_life
             || node.paused_until.is_some()
             || node.old;
-        // A stop that failed leaves it as it is.
+        // A failed stop leaves the service as it is.
         let stuck = resource.manners.stop_fails > 0 || resource.manners.hangs > 0 || resource.manners.stop_lies;
         if !excused
             && !stuck
@@ -105,7 +105,7 @@ impl World {
             && resource.found != Condition::Stopped
         {
             let woke = node.away_at.is_some_and(|at| self.now - at < 2 * SEEN_TO);
-            let what = format!("{} was told that the service of group {group} is down, and does nothing", node.name);
+            let what = format!("{} does not react to the failed service of group {group}", node.name);
             if !woke && !self.is_stuck(index, group) {
                 self.oracle.break_rule(Invariant::L11, self.now, what);
             }

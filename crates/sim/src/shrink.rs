@@ -1,5 +1,4 @@
-//! The shortest script that still breaks the same rule, and its telling: what a person reads, and what becomes a scenario.
-//! Not here: scripts themselves (script.rs), and how one is played (run.rs).
+//! Shrinks a failing script to a short one that violates the same invariant, and prints it as a scenario.
 
 mod files;
 
@@ -9,39 +8,27 @@ use crate::script::{Act, Ending, Script, Step};
 
 pub use files::paste;
 
-/// No more plays than this; what is left then is short enough to read.
+/// The limit on simulations for one script. The result is short enough to read by then.
 const PLAYS_MAX: usize = 3000;
-/// Lines of a story that tell of single beats, links and agents only.
-const UNIMPORTANT: [&str; 9] = [
-    "LinkUp",
-    "LinkDead",
-    "LateBeat",
-    "MediumOpen",
-    "PacketsLost",
-    "PacketsComplete",
-    "hands is up",
-    ": HandsUp",
-    "Carrier",
-];
 
-/// What is left of a script.
+/// The result of shrinking a script.
 #[derive(Debug, Clone)]
 pub struct Shrunk {
     pub script: Script,
     pub violation: Violation,
-    /// How many acts there were.
+    /// The number of actions in the original script.
     pub acts_before: usize,
-    /// How many scripts were played for it.
+    /// The number of simulations that shrinking took.
     pub plays: usize,
 }
 
-/// Shortens a script that breaks a rule; none when it breaks none. The dice stay the same, so the same script gives the
-/// same result.
+/// Shrinks a script, or returns `None` if it violates no invariant. The seed is unchanged, so the result is
+/// reproducible.
 pub fn shrink(script: &Script) -> Option<Shrunk> {
     shrink_with(script, &mut |script| play(script, false).violation)
 }
 
-/// The same for somebody who plays scripts in a world of their own.
+/// Shrinks a script like `shrink`, with a custom function to simulate it.
 pub(crate) fn shrink_with(script: &Script, play: &mut dyn FnMut(&Script) -> Option<Violation>) -> Option<Shrunk> {
     let violation = play(script)?;
     let invariant = violation.invariant;
@@ -60,10 +47,9 @@ pub(crate) fn shrink_with(script: &Script, play: &mut dyn FnMut(&Script) -> Opti
     Some(Shrunk { script: best, violation, acts_before, plays })
 }
 
-/// The lines of a story that a person needs.
+/// Returns the trace without routine lines.
 pub fn essential(report: &Report) -> Vec<&str> {
-    let matters = |line: &&str| !UNIMPORTANT.iter().any(|word| line.contains(word));
-    report.story.iter().map(String::as_str).filter(matters).collect()
+    report.story.iter().filter(|line| !line.routine).map(|line| line.text.as_str()).collect()
 }
 
 struct Shrinker<'a> {
@@ -90,7 +76,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// What comes after the rule is broken is of no matter; neither is the ending, if that was not reached.
+    /// Removes the actions after the violation, and the final checks if they were not reached.
     fn cut_the_end(&mut self) {
         let broken_ms = self.violation.at / crate::clock::MS;
         let mut script = self.best.clone();
@@ -121,7 +107,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Exact clocks, short troubles, round times, little waiting.
+    /// Tries exact clocks, shorter faults, rounder times and shorter waits.
     fn simplify(&mut self) {
         if self.best.plan.clock_errors.iter().any(|error| *error != 0) {
             let mut script = self.best.clone();
@@ -149,7 +135,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Brings an act and all that follow nearer to the one before.
+    /// Shortens the wait before an action, moving all later actions along.
     fn less_waiting(&mut self, place: usize) {
         let before = place.checked_sub(1).and_then(|i| self.best.acts.get(i)).map_or(0, |step| step.at_ms);
         for share in [0, 2, 4, 8] {
@@ -167,7 +153,7 @@ impl Shrinker<'_> {
     }
 }
 
-/// One act at another time, in its order.
+/// Moves one action to another time, but not before its predecessor.
 fn moved(script: &Script, place: usize, at_ms: u64) -> Script {
     let mut script = script.clone();
     let before = place.checked_sub(1).and_then(|i| script.acts.get(i)).map_or(0, |step| step.at_ms);
@@ -175,7 +161,7 @@ fn moved(script: &Script, place: usize, at_ms: u64) -> Script {
     script
 }
 
-/// Rounder lengths for an act, best first.
+/// Returns shorter and rounder durations to try for an action, the shortest first.
 fn lengths(act: &Act) -> Vec<u64> {
     let Some(ms) = act.length_ms() else { return Vec::new() };
     let mut shorter = vec![ms / 8, ms / 4, ms / 2, ms * 3 / 4];
@@ -193,11 +179,12 @@ fn set_length(act: &mut Act, ms: u64) {
     }
 }
 
-/// The whole as one text: the script in words, what happens, and the files of a scenario.
+/// Renders the shrunk script, its trace, and the files of a scenario.
 pub fn tell(shrunk: &Shrunk) -> String {
     let report = play(&shrunk.script, true);
     let steps: &[Step] = &shrunk.script.acts;
-    let mut text = format!("{} of {} acts are left after {} plays:\n", steps.len(), shrunk.acts_before, shrunk.plays);
+    let mut text =
+        format!("{} of {} actions are left after {} simulations:\n", steps.len(), shrunk.acts_before, shrunk.plays);
     text.push_str(&crate::script::words(steps, &shrunk.script.plan));
     text.push_str("\nwhat happens:\n");
     essential(&report).iter().for_each(|line| {

@@ -1,5 +1,5 @@
-//! The recording of one simulated node, a life each, in the lines that a running node writes.
-//! Not here: the lines as text, and playing them again (systole-recording).
+//! Records the inputs and outputs of one simulated node in the daemon's format, with one recording for each
+//! incarnation.
 
 use crate::brain::Brain;
 use crate::misfortune::draw;
@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
 use systole_core::{Identity, Input, Moment, Output, Settings};
 
-/// What one node was told and wanted.
+/// The recorded inputs and outputs of one node.
 #[derive(Debug, Clone)]
 pub struct Tape {
     node: usize,
@@ -17,12 +17,12 @@ pub struct Tape {
 }
 
 impl Tape {
-    /// An empty one for the node of that number, from 0.
+    /// Creates an empty recorder for the node with this index.
     pub fn new(node: usize) -> Tape {
         Tape { node, lives: Vec::new() }
     }
 
-    /// The recordings, a life each.
+    /// Returns one recording for each incarnation.
     pub fn lives(self) -> Vec<Vec<Entry>> {
         self.lives
     }
@@ -48,17 +48,17 @@ impl Tape {
         if let Some(Entry::Turn(turn)) = self.lives.last_mut().and_then(|life| life.last_mut()) {
             turn.outputs.push(output.clone());
             if matches!(output, Output::Exit | Output::Restart { .. }) {
-                // The world asks a node that has ended nothing more.
+                // The world does not poll a core after it has exited, but a replay does.
                 turn.outputs.push(core.poll());
             }
         }
     }
 }
 
-/// The command `record SEED NODE DIR`: a file for each life of that node, counted from 0, in a new directory.
+/// Runs `record SEED NODE DIR`: creates the directory, and writes one file for each incarnation of the node.
 pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
     let (Ok(seed), Ok(node)) = (seed.parse(), node.parse()) else {
-        eprintln!("systole-sim: a seed and the number of a node (0 is the first) are wanted, and a directory");
+        eprintln!("systole-sim: record needs a seed, a node index (counted from 0) and a directory");
         return ExitCode::from(2);
     };
     let (report, lives) = play_recorded(&draw(seed), node);
@@ -74,7 +74,12 @@ pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
         eprintln!("systole-sim: {}: {error}", dir.display());
         return ExitCode::from(2);
     }
-    println!("seed {seed}: {} lives of node {node} in {}; faults: {}", lives.len(), dir.display(), report.injected);
+    println!(
+        "seed {seed}: {} recordings of node {node} in {}; faults: {}",
+        lives.len(),
+        dir.display(),
+        report.injected
+    );
     ExitCode::SUCCESS
 }
 

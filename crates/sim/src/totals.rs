@@ -1,35 +1,35 @@
-//! What a run adds up to for its users: for how long two masters had an address, and for how long nobody served.
-//! Not here: whether that may be (oracle.rs); how long single faults last (rehearse.rs).
+//! Sums over a run: the time in split brain, and the time without service.
 
 use crate::clock::{MS, SECOND};
 use crate::world::World;
 use std::fmt;
 use systole_core::Condition;
 
-/// Two masters for longer than this are counted as a run with two masters: less is a move that overlaps.
+/// A longer overlap counts as a split brain, and a shorter one as a handover.
 const TWO_MASTERS_NS: u64 = 500 * MS;
 
-/// Nanoseconds of groups: two groups for a second are two seconds.
+/// Statistics of one or more runs. Times are summed over groups: two groups for one second count as two seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// All of it.
+    /// The total simulated time.
     pub groups_ns: u64,
-    /// Two or more running machines had the address.
+    /// The time for which several running nodes had the address.
     pub two_ns: u64,
-    /// No machine had it together with a service that ran.
+    /// The time for which no node had both the address and a running service.
     pub nobody_ns: u64,
-    /// Runs in which one group had two masters for more than half a second in all.
+    /// The runs in which a group was in split brain for more than half a second in total.
     pub runs_with_two: u64,
-    /// Groups taken from a machine without a pulse.
+    /// The failovers caused by the host probe.
     pub pulseless: u64,
-    /// Of those: clients reached that machine; and it had just woken from a pause, after the last question.
+    /// The host-probe failovers from a node that clients reached.
     pub pulseless_reached: u64,
+    /// The host-probe failovers from a node that thawed just after the last probe.
     pub pulseless_waking: u64,
     /// Nodes that were lost on purpose while no node reported a problem (V4).
     pub readiness_trials: u64,
 }
 
-/// How a group stands just now.
+/// The current state of a group, and its time in split brain so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Now {
     two: bool,
@@ -67,7 +67,7 @@ impl World {
 }
 
 impl Totals {
-    /// Those of another run are added.
+    /// Adds the totals of another run.
     pub fn add(&mut self, other: &Totals) {
         self.groups_ns += other.groups_ns;
         self.two_ns += other.two_ns;
@@ -86,8 +86,9 @@ impl fmt::Display for Totals {
         let seconds = |ns: u64| ns as f64 / SECOND as f64;
         write!(
             f,
-            "two masters {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of {:.0} s; \
-             {} takeovers by the pulse, {} from a machine that clients reached, {} from one that was waking",
+            "split brain {:.0} s ({:.3} %), for more than 0.5 s in {} runs; no service {:.0} s ({:.2} %) of \
+             {:.0} s; {} failovers by host probe, {} from a node that clients reached, {} from one that had \
+             just thawed",
             seconds(self.two_ns),
             share(self.two_ns),
             self.runs_with_two,

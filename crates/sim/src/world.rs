@@ -1,5 +1,5 @@
-//! The world: time, nodes, wires, and all that is still to happen. Nodes are touched through inputs and outputs only.
-//! Not here: how time passes (passing.rs), jobs (jobs.rs), wires (network.rs), what goes wrong (misfortune.rs).
+//! The state of a simulation: time, nodes, links and pending events. The cores are driven only through their inputs and
+//! outputs. See passing.rs for the event loop.
 
 mod happening;
 mod idle;
@@ -38,7 +38,16 @@ use systole_wire::{Frame, Keys, TextStream, encode_text};
 /// The longest delay with which the kernel removes an expired address.
 pub(crate) const KERNEL_LATE: u64 = SECOND;
 
-/// One simulated cluster. A copy goes on by itself from where it was made.
+/// A line of the human-readable trace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TraceLine {
+    /// The time and the event.
+    pub text: String,
+    /// The line is left out of a shortened trace.
+    pub routine: bool,
+}
+
+/// One simulated cluster. A clone continues independently from the same state.
 #[derive(Debug, Clone)]
 pub struct World {
     pub now: u64,
@@ -47,28 +56,28 @@ pub struct World {
     pub links: Vec<(LinkName, Medium)>,
     pub injected: Injected,
     pub oracle: Oracle,
-    /// What happened, for people; kept only when asked for.
-    pub story: Option<Vec<String>>,
-    /// What happened, as values; kept only when asked for.
+    /// The human-readable trace, if requested.
+    pub story: Option<Vec<TraceLine>>,
+    /// The structured log of events, if requested.
     pub chronicle: Option<Chronicle>,
-    /// A service manager starts heart again when it has ended.
+    /// A service manager restarts the daemon when it exits.
     pub restarts: bool,
-    /// A LAN without bad weather keeps the order of what one node sends to another.
+    /// A healthy LAN delivers the frames from one node to another in order.
     pub in_order: bool,
-    /// Since the judge looked last frames came and beats went out, and nothing else: it would see the same again.
+    /// Only frames were sent and received since the oracle's last check, so another check would find nothing new.
     pub(crate) quiet: bool,
-    /// Length of a frame without any field on a serial line.
+    /// The length of an empty frame on a serial link.
     pub(crate) around: usize,
-    /// Lengths are those of like messages (parcel.rs), and the judge is not shown any heartbeat.
+    /// Enables the shortcuts of a rehearsal: frame lengths are estimated, and the oracle does not see heartbeats.
     pub(crate) rehearses: bool,
     /// Frames are recorded for an attacker.
     pub(crate) records: bool,
     pub(crate) idle: IdleTracker,
     /// A separate generator for [`World::duration`], so that durations do not depend on the number of frames sent.
     pub(crate) durations: Option<Random>,
-    /// How long messages of some shapes are on a serial line.
+    /// The cached length of each shape of message on a serial link.
     pub(crate) lengths: Vec<(Shape, usize)>,
-    /// The judge looks on; without it a world goes on whatever happens.
+    /// The oracle checks the invariants. Otherwise the simulation continues whatever happens.
     pub judged: bool,
     pub starts: u64,
     pub stops: u64,
@@ -78,11 +87,11 @@ pub struct World {
     pub(crate) wires: Vec<Wire>,
     pub(crate) weather: Weather,
     pub(crate) recorded: Vec<Recorded>,
-    /// What he has of answers to the beginning of each node's life.
+    /// For each node, the responses to its first heartbeats that an attacker has recorded.
     pub(crate) answers: Vec<Answers>,
-    /// Nodes draw no first number: so the judge is judged.
+    /// Disables the random first sequence number, to test that the oracle finds the consequences.
     pub(crate) lives_alike: bool,
-    /// What becomes of the next frames, where somebody goes through all that can become of them (scope.rs).
+    /// The predetermined fates of the next frames in an exhaustive search (scope.rs).
     pub(crate) fates: VecDeque<Fate>,
     pub(crate) keys: Arc<Keys>,
     pub(crate) wrong_keys: Arc<Keys>,
@@ -92,37 +101,38 @@ pub struct World {
     pub(crate) rhythms_begun: u64,
     /// The newest message of each node.
     pub(crate) said_last: Vec<Option<Message>>,
-    /// The last moment at which so much was lost that no timing can tell it from death.
+    /// The last moment at which packet loss was indistinguishable from a dead node.
     pub(crate) lossy_at: Option<u64>,
-    /// When the weather turned last.
+    /// When the network conditions last changed.
     pub(crate) weather_at: u64,
-    /// Inputs that came up while a core was giving its outputs, with the life of hands they belong to.
+    /// Inputs that arose while a core was being polled, each with its node and the incarnation of its hands process.
     pub(crate) late: Vec<(usize, u64, Input)>,
     pub(crate) queue: Queue<Happening>,
-    /// How often a group was given back to its home.
+    /// The number of failbacks.
     pub(crate) homecomings: u64,
-    /// How often one was moved for ping nodes.
+    /// The number of moves because of ping nodes.
     pub(crate) drawn_off: u64,
-    /// What is pinged.
+    /// The ping nodes.
     pub(crate) hosts: Vec<Host>,
     /// The leader of each group.
     pub(crate) leaders: Vec<Leader>,
     /// The recording of one of the nodes.
     pub(crate) tape: Option<Tape>,
-    /// How often one was moved because a switch was silent.
+    /// The number of stops and starts because a node was cut off from its neighbours.
     pub(crate) cut_off: u64,
     /// The number of active faults that keep the router from answering.
     pub(crate) router_down: u32,
     pub(crate) witness: Witnessing,
     /// The active faults of fences, each with the node that the device should switch.
     pub(crate) fence_faults: Vec<(usize, FenceFault)>,
-    /// A group each.
+    /// The replicated data of each group.
     pub(crate) data: Vec<Data>,
     asks: u64,
 }
 
 impl World {
-    /// All machines are off. The dice are those of wires, agents and whatever else takes its time by chance.
+    /// Creates a world in which all nodes are off. `dice` seeds packet loss, latencies and durations. `told` enables
+    /// the trace.
     pub fn new(plan: Plan, dice: u64, told: bool) -> World {
         let count = plan.count();
         let oracle = Oracle::new(count, plan.groups().len(), plan.timing()).of(&plan);
@@ -233,12 +243,17 @@ impl World {
         }
     }
 
-    /// One line of the story.
+    /// Adds a line to the trace, if that is enabled.
     pub(crate) fn tell(&mut self, text: impl FnOnce(&World) -> String) {
+        self.trace_line(false, text);
+    }
+
+    /// Adds a line to the trace like `tell`, and says whether it is routine.
+    pub(crate) fn trace_line(&mut self, routine: bool, text: impl FnOnce(&World) -> String) {
         if self.story.is_some() {
-            let line = format!("{:>9.3} s  {}", self.now as f64 / SECOND as f64, text(self));
+            let text = format!("{:>9.3} s  {}", self.now as f64 / SECOND as f64, text(self));
             if let Some(story) = &mut self.story {
-                story.push(line);
+                story.push(TraceLine { text, routine });
             }
         }
     }
@@ -252,7 +267,7 @@ impl World {
         self.durations.as_mut().unwrap_or(&mut self.random).span(from_ms, to_ms)
     }
 
-    /// Starts heart on a machine; hands follows a little later.
+    /// Starts the heart process on a node. The hands process follows a little later.
     pub fn boot(&mut self, index: usize) {
         let now = self.now;
         let node = &mut self.nodes[index];
@@ -273,7 +288,7 @@ impl World {
         let known = kept.peers.iter().map(|(n, (life, number, _))| (n.clone(), *life, *number)).collect();
         let unstopped = kept.peers.iter().map(|(n, (.., groups))| (n.clone(), groups.clone())).collect();
         let uuid = Uuid([kept.identity; 16]);
-        // By dice of its own: the time that this machine has run, which begins anywhere, comes only once.
+        // A separate generator, seeded by the node's clock, which never shows the same time twice.
         let drawn = (Random::new(node.clock.shows(now).0).number() >> 32) as u32;
         let chance = if self.lives_alike { 0 } else { drawn };
         let agreed = kept.agreed.unwrap_or(if kept.peers.is_empty() { Agreed::UNKNOWN } else { Agreed::default() });
@@ -313,7 +328,7 @@ impl World {
         self.hands_begin(index);
     }
 
-    /// An operator asks something of a node.
+    /// Passes an operator's command to a node.
     pub fn ask(&mut self, index: usize, ask: Ask) {
         if self.nodes[index].core.is_none() || !self.nodes[index].hands_up {
             return;

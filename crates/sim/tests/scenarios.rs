@@ -1,6 +1,6 @@
-//! Every scenario of `scenarios/` is played and compared with what its author expected.
-//! `make bless` writes what came instead; then the difference in the repository is what a reviewer reads.
-//! `SCENARIO=WORD` plays only those with that word in their name.
+//! Runs every scenario in `scenarios/`, and compares its timeline with expected.txt.
+//!
+//! `make bless` rewrites those files, so that the diff can be reviewed. `SCENARIO=WORD` selects scenarios by name.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fmt::Write as _;
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use systole_sim::scenario::Scenario;
 
-/// With fewer scenarios, some were lost.
+/// Guards against scenarios going missing unnoticed.
 const AT_LEAST: usize = 250;
 
 #[test]
@@ -21,13 +21,13 @@ fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
             Ok(None) => {}
             Ok(Some(blessed)) => println!("{name}: {blessed}"),
             Err(why) => {
-                // At once: `cargo xtask mutants` stops at the first one.
+                // Print at once, because `cargo xtask mutants` stops at the first failure.
                 println!("scenario {name} ... FAILED");
                 writeln!(complaints, "\n== {name} ==\n{why}").unwrap();
             }
         }
     }
-    assert!(complaints.is_empty(), "{complaints}\nIf that is how it should be: make bless");
+    assert!(complaints.is_empty(), "{complaints}\nIf these changes are intended, run `make bless`.");
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
     assert!(complaints.is_empty(), "{complaints}");
 }
 
-/// What is expected is being written just now.
+/// Is this run rewriting expected.txt?
 fn blesses() -> bool {
     std::env::var_os("SCENARIOS").is_some_and(|word| word == "bless")
 }
@@ -70,7 +70,7 @@ fn scenarios() -> Vec<PathBuf> {
     found
 }
 
-/// Plays one; `Some` says what was written.
+/// Runs one scenario. Returns `Some` if its expected.txt was rewritten.
 fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
     let scenario = Scenario::read(dir).map_err(|e| e.to_string())?;
     let played = scenario.play();
@@ -83,7 +83,7 @@ fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
     match (&broken, &scenario.story.breaks) {
         (None, None) => {}
         (Some(broken), Some(allowed)) if broken == allowed => {}
-        (Some(_), _) => return Err(format!("the judge: {}\n{}", played.violation.unwrap(), played.told)),
+        (Some(_), _) => return Err(format!("oracle: {}\n{}", played.violation.unwrap(), played.told)),
         (None, Some(rule)) => return Err(format!("the story says that it breaks {rule}, and it does not")),
     }
     match expected == played.told {
@@ -93,10 +93,10 @@ fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
     }
 }
 
-/// Line by line, with what both have in common around each change.
+/// Returns a line-by-line diff with full context.
 fn difference(expected: &str, came: &str) -> String {
     let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), came.lines().collect());
-    // The longest common part, by the lengths of those of all endings.
+    // The lengths of the longest common subsequences of all suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
     for (i, left) in old.iter().enumerate().rev() {
         for (j, right) in new.iter().enumerate().rev() {
@@ -104,7 +104,7 @@ fn difference(expected: &str, came: &str) -> String {
                 if left == right { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
         }
     }
-    let (mut i, mut j, mut text) = (0, 0, String::from("- expected, + came\n"));
+    let (mut i, mut j, mut text) = (0, 0, String::from("- expected, + actual\n"));
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             writeln!(text, "  {}", old[i]).unwrap();

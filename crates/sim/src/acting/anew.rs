@@ -1,5 +1,5 @@
-//! A machine that begins a former life anew, and somebody who has recorded the answers to that life and plays them to it.
-//! Not here: other recordings and forged words (attack.rs).
+//! A node that reuses a generation number, and an attacker who replays the responses that its earlier incarnation
+//! received.
 
 use crate::clock::{MS, SECOND};
 use crate::network::Recorded;
@@ -7,30 +7,30 @@ use crate::world::{Happening, World};
 use std::collections::VecDeque;
 use systole_core::{Body, Message};
 
-/// The attacker records the answers to this first stretch of each life.
+/// The attacker records the responses for this long after each start.
 const KEPT_NS: u64 = 4 * SECOND;
-/// An answer that is further ahead fits to nothing that the node will say soon, so there is no use in waiting.
+/// A response that acknowledges a number further ahead than this will not match soon, so it is replayed at once.
 const FAR: u64 = 1000;
 
-/// What others said to one node, by the number of it that they had heard.
+/// The heartbeats that peers sent to one node, each with the sequence number that it acknowledges.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Answers {
     recorded: VecDeque<(u64, Recorded)>,
-    /// What is played to it now.
+    /// The frames that are waiting to be replayed.
     played: VecDeque<(u64, Recorded)>,
-    /// When it last lost power to begin its life anew.
+    /// When the node was last reverted.
     pub(crate) lost_at: Option<u64>,
 }
 
 impl Answers {
-    /// A life begins: there are no answers to it yet.
+    /// Clears the recording for a new incarnation.
     pub(crate) fn begin(&mut self) {
         self.recorded.clear();
     }
 }
 
 impl World {
-    /// Keeps a frame for each node that began its life a moment ago and is heard by the sender.
+    /// Records a heartbeat for each recently started node that it acknowledges.
     pub(crate) fn keep_answer(&mut self, said: &Message, recorded: &Recorded) {
         let Body::Status { beat: Some(beat), .. } = &said.body else { return };
         for (answers, node) in self.answers.iter_mut().zip(&self.nodes) {
@@ -41,12 +41,14 @@ impl World {
         }
     }
 
-    /// A machine begins its present life once more: its disk and its clock are where they were before it.
+    /// Cuts a node's power, and reverts its disk and wall clock so that it reuses its current generation.
     pub(crate) fn begin_anew(&mut self, index: usize, back_after: u64) {
         let Some(generation) = self.nodes[index].generation_in_force() else { return };
         self.answers[index].played = std::mem::take(&mut self.answers[index].recorded);
         self.power_cut(index, Some(back_after));
-        self.tell(|w| format!("{}: its disk and its clock go back, and it is played recordings", w.nodes[index].name));
+        self.tell(|w| {
+            format!("{}: disk and clock are reverted, and old responses will be replayed", w.nodes[index].name)
+        });
         self.oracle.forgets(index, self.now);
         self.oracle.forged_at[index] = Some(self.now + back_after);
         self.answers[index].lost_at = Some(self.now);
@@ -59,7 +61,7 @@ impl World {
         node.wall_error_s = node.wall_error_s.saturating_sub_unsigned(ahead);
     }
 
-    /// It has said something: what answers to that number is played to it.
+    /// Replays the recorded responses that match a message which the node has just sent.
     pub(crate) fn play_answers(&mut self, index: usize, said: &Message) {
         let newest = said.sequence.map_or(0, |number| number.0);
         let fits = |(named, _): &(u64, Recorded)| *named <= newest || *named > newest + FAR;

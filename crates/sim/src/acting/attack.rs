@@ -1,4 +1,4 @@
-//! What an attacker does: recordings, and frames made with the key. Not here: what must come of it (oracle.rs).
+//! Simulated attacks: replayed, forged and malformed frames, cloned nodes, and wrong keys.
 
 use crate::clock::{MS, SECOND};
 use crate::network::{Recorded, strange_keys};
@@ -9,7 +9,7 @@ use systole_core::message::Hold;
 use systole_core::{Body, Generation, Input, Message, NodeState, Sequence, Uuid};
 use systole_wire::{Keys, Stamp, encode_net, encode_text, message};
 
-/// Recordings played at once.
+/// The number of frames in one attack.
 const AT_ONCE: usize = 20;
 
 impl World {
@@ -17,12 +17,12 @@ impl World {
         nanos(self.plan.timing().keepalive())
     }
 
-    /// Old frames, as they were, on the link that they came from. None of them may lead to a deed.
+    /// Replays recorded frames on their original links. None of them may cause an action.
     pub(crate) fn replay(&mut self, to: usize, unheard: bool) {
-        self.tell(|w| format!("{}: old frames are played to it again", w.nodes[to].name));
-        // Nor can the guard tell what it never heard from what is new (M3).
+        self.tell(|w| format!("{}: receives replayed frames", w.nodes[to].name));
+        // Not even the guard can tell a frame that was never delivered from a new one.
         self.oracle.forged_at[to] = Some(self.now);
-        // What is due at this moment is no work of theirs.
+        // Run due timers first, so that their effects are not blamed on the replay.
         self.input(to, Input::Tick);
         for _ in 0..AT_ONCE {
             let place = self.random.index(self.recorded.len());
@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// Heart is killed, and old frames are the first that it hears.
+    /// Kills the heart process, and replays frames to it while it restarts.
     pub(crate) fn replay_newborn(&mut self, to: usize) {
         self.kill_heart(to);
         for turn in 1..12 {
@@ -40,10 +40,10 @@ impl World {
         }
     }
 
-    /// Somebody who has the key says the newest word of a node as if it came from its future.
+    /// Forges a node's newest message with the right key, and a generation or sequence number far ahead.
     pub(crate) fn forge(&mut self, from: usize, to: usize, life: bool) {
         let Some(mut forged) = self.said_last[from].clone() else { return };
-        self.tell(|w| format!("{}: hears a forged word in the name of {}", w.nodes[to].name, w.nodes[from].name));
+        self.tell(|w| format!("{}: receives a forged message from {}", w.nodes[to].name, w.nodes[from].name));
         if life {
             forged.generation = forged.generation.map(|g| Generation(g.0 + 1_000_000));
         } else {
@@ -53,7 +53,7 @@ impl World {
         self.slip_in(from, to, &forged);
     }
 
-    /// A clone of a machine with an identity of its own says a beat to all.
+    /// Sends a heartbeat from a clone, which has the node's name but another UUID.
     pub(crate) fn clone_speaks(&mut self, node: usize) {
         let Some(mut said) = self.said_last[node].clone().filter(|m| matches!(m.body, Body::Status { .. })) else {
             return;
@@ -67,10 +67,15 @@ impl World {
         }
     }
 
-    /// Words that would end or take everything, under another key: not one of them may be believed.
+    /// Forges disruptive messages with a wrong key. All of them must be rejected.
     pub(crate) fn forge_keyless(&mut self, from: usize, to: usize) {
         let Some(said) = self.said_last[from].clone() else { return };
-        self.tell(|w| format!("{}: hears {} from somebody without the key", w.nodes[to].name, w.nodes[from].name));
+        self.tell(|w| {
+            format!(
+                "{}: receives messages from {} that were forged without the key",
+                w.nodes[to].name, w.nodes[from].name
+            )
+        });
         let key = self.plan.groups().first().map(|group| group.key.clone()).unwrap_or_default();
         let bodies = [
             Body::ShutDone,
@@ -88,9 +93,9 @@ impl World {
         }
     }
 
-    /// Frames as nobody sends them.
+    /// Delivers truncated, extended and corrupted frames.
     pub(crate) fn malform(&mut self, to: usize) {
-        self.tell(|w| format!("{}: hears malformed frames", w.nodes[to].name));
+        self.tell(|w| format!("{}: receives malformed frames", w.nodes[to].name));
         for _ in 0..AT_ONCE {
             let place = self.random.index(self.recorded.len());
             let Some(recorded) = self.recorded.get(place).filter(|r| r.from != to).cloned() else { continue };
@@ -106,7 +111,7 @@ impl World {
         }
     }
 
-    /// A node has another key from now on, or again the right one.
+    /// Gives a node a wrong key, or restores the right one.
     pub(crate) fn change_key(&mut self, index: usize, wrong: bool) {
         super::count_cause(&mut self.nodes[index].wrong_key, wrong);
         for (from, to) in super::pairs(self.nodes.len()).filter(|(from, to)| *from == index || *to == index) {
@@ -121,7 +126,7 @@ impl World {
         if self.nodes[index].wrong_key > 0 { self.wrong_keys.clone() } else { self.keys.clone() }
     }
 
-    /// Can one node authenticate what another one says?
+    /// Can the two nodes authenticate each other's messages?
     pub(crate) fn shares_key(&self, one: usize, other: usize) -> bool {
         (self.nodes[one].wrong_key > 0) == (self.nodes[other].wrong_key > 0)
     }

@@ -1,5 +1,5 @@
-//! Data with a copy on each of two nodes: a writer that confirms writes all the time, a follower, and the verbs of their scripts.
-//! The one rule about them is judged where a write is confirmed. Not here: what the cores steer them to.
+//! Simulated replication: a primary that commits writes continuously, a replica, and the verbs of their scripts. Each
+//! commit checks D1, that no committed write is lost.
 
 use crate::clock::{MS, SECOND};
 use crate::network::Medium;
@@ -12,14 +12,15 @@ use systole_core::{Condition, GroupId, Input};
 /// The data of one group.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Data {
-    /// The number of the newest write that a client was told of.
+    /// The number of the newest committed write.
     pub(crate) confirmed: u64,
     halves: [Half; 2],
-    /// A person has spoken for a silent node, an old state directory has come back, or each node had a witness store of its own.
+    /// Data loss is not the core's fault: an operator forced a takeover, an old state directory was restored, or each
+    /// node had its own witness store.
     pub(crate) excused: bool,
-    /// Nodes that have lost their state directory. One of them is no excuse.
+    /// The nodes that have lost their state directory. Data loss is excused only if both have.
     pub(crate) forgot: [bool; 2],
-    /// A confirmed write was missing on a writer, for whatever reason.
+    /// A primary lacked a committed write, whether excused or not.
     pub(crate) lost: bool,
 }
 
@@ -31,15 +32,15 @@ impl Data {
 
 #[derive(Debug, Clone, Default)]
 struct Half {
-    /// The newest confirmed write of the history that it has whole.
+    /// The newest write up to which this node has the complete history.
     has: u64,
-    /// It has confirmed writes that the other one went on without.
+    /// This node has committed writes that the peer continued without.
     orphans: bool,
     alone: bool,
     follows: bool,
-    /// It has received writes since its last promotion.
+    /// This node has received writes since its last promotion.
     has_followed: bool,
-    /// The newest steer, and whether its verb was run.
+    /// The core's latest instruction, and whether its verb has run.
     steer: Option<(Steer, bool)>,
     told: Option<Sight>,
 }
@@ -49,27 +50,27 @@ impl World {
         (0..self.plan.groups().len()).filter(|group| self.plan.groups()[*group].copy.is_some()).collect()
     }
 
-    /// Both copies have all that was confirmed, and the next write goes to both.
+    /// Do both nodes have all committed writes, and will the next write go to both?
     fn is_complete(&self, group: usize) -> bool {
         let Data { confirmed, halves, .. } = &self.data[group];
         let whole = halves.iter().all(|half| half.has == *confirmed);
         whole && (0..2).any(|node| self.writes(node, group) && !halves[node].alone && halves[1 - node].follows)
     }
 
-    /// L2 for copies. One may be on its way home.
+    /// Checks L2 for replicas: each is in sync. Allows time for a failback in progress.
     pub(crate) fn demand_complete(&mut self) -> Result<(), Violation> {
         for group in self.with_copies() {
             if !self.is_complete(group) {
                 self.run(5 * SECOND)?;
             }
             if !self.is_complete(group) {
-                self.oracle.break_rule(Invariant::L2, self.now, format!("the copy of group {group} is not complete"));
+                self.oracle.break_rule(Invariant::L2, self.now, format!("the replica of group {group} is not in sync"));
             }
         }
         self.look()
     }
 
-    /// From now on no rule can keep the data safe.
+    /// Stops checking for data loss, because the core cannot prevent it from here on.
     pub(crate) fn excuse_data(&mut self) {
         self.data.iter_mut().for_each(|data| data.excused = true);
     }
@@ -92,19 +93,22 @@ impl World {
         fails && steer.is_some_and(|(steer, _)| steer.keep_primary)
     }
 
-    /// The copy is the first of its line: it writes as long as anything of the group runs.
+    /// Is the node a primary? The replica is the group's first resource, so it is promoted while any part of the group
+    /// runs.
     fn writes(&self, node: usize, group: usize) -> bool {
         self.nodes[node].resources[group].found != Condition::Stopped
     }
 
     pub(crate) fn steer(&mut self, node: usize, id: GroupId, steer: Steer) {
         let group = self.plan.groups().iter().position(|group| group.id == id);
-        if let Some(group) = group.filter(|_| self.nodes[node].hands_up) {
+        if self.nodes[node].hands_up
+            && let Some(group) = group
+        {
             self.data[group].halves[node].steer = Some((steer, false));
         }
     }
 
-    /// A new writer waits for the other copy until it is told otherwise.
+    /// Promotes a replica. Its commits wait for the peer until the core makes it standalone.
     pub(crate) fn promote(&mut self, node: usize, group: usize) {
         if self.plan.groups()[group].copy.is_some() && !self.writes(node, group) {
             let half = &mut self.data[group].halves[node];
@@ -113,7 +117,7 @@ impl World {
         }
     }
 
-    /// A new hands knows no steer. Without power a follower ends too.
+    /// Resets what the hands process knew about replicas. Without power, replication stops too.
     pub(crate) fn copies_forget(&mut self, node: usize, power: bool) {
         for group in self.with_copies() {
             let half = &mut self.data[group].halves[node];
@@ -150,8 +154,11 @@ impl World {
     fn run_verbs(&mut self, node: usize, group: usize, meet: bool) {
         let (writes, source) = (self.writes(node, group), meet && self.writes(1 - node, group));
         let data = &mut self.data[group];
-        let Some((steer, done)) = data.halves[node].steer.filter(|_| self.nodes[node].hands_up) else { return };
-        // The writer lacks them, and has confirmed nothing since.
+        if !self.nodes[node].hands_up {
+            return;
+        }
+        let Some((steer, done)) = data.halves[node].steer else { return };
+        // Rejoining discards commits if the primary lacks them and has committed nothing since.
         let drops = data.halves[node].has == data.confirmed && data.halves[1 - node].has != data.confirmed;
         let drops = (drops || data.halves[node].orphans) && !data.is_misled();
         let half = &mut data.halves[node];
@@ -163,7 +170,7 @@ impl World {
                 data.halves.iter_mut().for_each(|half| half.orphans = false);
                 if drops && !aside {
                     let what = format!(
-                        "{} drops confirmed writes of group {group}, and sets nothing aside",
+                        "{} discards committed writes of group {group} without keeping a backup",
                         self.nodes[node].name
                     );
                     self.oracle.break_rule(Invariant::D1, self.now, what);
@@ -192,7 +199,7 @@ impl World {
         }
     }
 
-    /// D1: who confirms a write has all writes that were ever confirmed.
+    /// Commits a write if the node can, and checks D1: a primary that commits has all earlier committed writes.
     fn confirm(&mut self, node: usize, group: usize, meet: bool) {
         let (streams, sound) = (self.streams(node, group, meet), self.nodes[node].resources[group].down.is_none());
         let (writes, late) = (self.writes(node, group), self.random.chance(500));
@@ -214,7 +221,7 @@ impl World {
         data.excused |= lacks && self.witness.is_forked();
         if lacks && !data.is_misled() && !risk {
             let what = format!(
-                "{} confirms a write of group {group}, and lacks some that were confirmed",
+                "{} commits a write of group {group}, but lacks earlier committed writes",
                 self.nodes[node].name
             );
             self.oracle.break_rule(Invariant::D1, self.now, what);

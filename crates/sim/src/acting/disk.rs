@@ -1,5 +1,5 @@
-//! What heart and hands keep on a disk, and disks that do not work: full, unreadable, hanging, failing once.
-//! Not here: files that were harmed (machine.rs).
+//! Writes to the state directory, on disks that may be full, unreadable, hung or flaky. See machine.rs for damaged
+//! files.
 
 use crate::clock::{MS, SECOND};
 use crate::node::{Disk, DiskManners};
@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use systole_core::right::Record;
 use systole_core::{Agreed, Generation, GroupId, Input, NodeName, Sequence};
 
-/// A small write and its sync.
+/// The duration of a small write and its sync.
 const WRITE_NS: u64 = 3 * MS;
-/// Until hands tries a failed write again.
+/// The delay before a failed write is retried.
 const AGAIN_NS: u64 = 30 * SECOND;
 
-/// Something that is on its way to a disk.
+/// A value that is being written to disk.
 #[derive(Debug, Clone)]
 pub(crate) enum Kept {
     Own(Generation),
@@ -23,7 +23,7 @@ pub(crate) enum Kept {
 }
 
 impl World {
-    /// Hands begins to write; a power cut or its death before the end leaves the old content.
+    /// Starts a write. If the power fails or the hands process dies first, the old content remains.
     pub(crate) fn begin_keeping(&mut self, index: usize, kept: Kept) {
         let node = &self.nodes[index];
         if node.hands_up {
@@ -35,7 +35,7 @@ impl World {
         }
     }
 
-    /// A write ends; one that failed was not written and is tried again.
+    /// Completes a write, or schedules a retry if it fails.
     pub(crate) fn kept(&mut self, index: usize, hands_life: u64, kept: Kept) {
         let node = &mut self.nodes[index];
         if node.hands_life != hands_life {
@@ -73,8 +73,8 @@ impl World {
         }
     }
 
-    /// As the program does at a start (heart/identity): above the last life, and not below the clock. Gives what the
-    /// node knows of itself and others, whether or not that could be written.
+    /// Chooses the generation at start-up as the daemon does: above the last one, and not below the wall clock. Returns
+    /// the state that the node starts with, even if it could not be persisted.
     pub(crate) fn next_life(&mut self, index: usize) -> Disk {
         let wall = self.wall_s(index);
         let node = &mut self.nodes[index];
@@ -86,7 +86,7 @@ impl World {
             known = Disk { identity: known.identity.wrapping_add(16), ..Disk::default() };
         }
         known.generation = known.generation.saturating_add(1).max(wall);
-        // A life that was never written may be lived twice.
+        // A generation that was never persisted may be reused.
         let forgets = manners.unwritten || manners.unreadable > 0;
         manners.unwritten = fails;
         if !fails {

@@ -1,17 +1,16 @@
-//! The devices that switch machines off. They hang on the first network.
-//! Not here: when the cores use them.
+//! Simulated fence devices. They are connected to the first network.
 
 use crate::clock::SECOND;
 use crate::network::Medium;
 use crate::oracle::Invariant;
 use crate::script::FenceFault;
 use crate::world::{Happening, World};
-use systole_core::readiness::{Check, SwitchTest};
+use systole_core::readiness::{Check, FencePoll, SwitchTest};
 use systole_core::{Condition, Input, NodeName, Reply};
 
 /// A machine that was switched off and on again is back after this time.
 const BOOT: u64 = 30 * SECOND;
-const NO_ANSWER: &str = "its device does not answer";
+const NO_ANSWER: &str = "the fence device does not respond";
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shot {
@@ -49,7 +48,11 @@ impl World {
         let is_fenced = |victim: &usize| self.nodes[node].settings.fenced.contains(&self.nodes[*victim].name);
         let check = |victim: usize| {
             let name = &self.nodes[victim].name;
-            let poll = if self.reaches_fence(node, victim) { Ok(Some(0)) } else { Err(NO_ANSWER.to_owned()) };
+            let poll = if self.reaches_fence(node, victim) {
+                FencePoll::Answered { age_ms: 0 }
+            } else {
+                FencePoll::Failed { why: NO_ANSWER.to_owned() }
+            };
             Check::of_fence(format!("the fence of {name}"), name, &self.switch_test(victim), poll)
         };
         (0..self.nodes.len()).filter(|victim| *victim != node).filter(is_fenced).map(check).collect()
@@ -70,27 +73,26 @@ impl World {
         let off = match on {
             _ if let Some(why) = &failed_test => Err(why.as_str()),
             _ if !self.reaches_fence(node, at) => Err(NO_ANSWER),
-            false if self.plan.dark_boards => Err("its device is dark too"),
-            true if !shoot => Err("its device says that it is on"),
+            false if self.plan.dark_boards => Err("the fence device has lost power too"),
+            true if !shoot => Err("the fence device reports that the node is on"),
             _ => Ok(()),
         };
         if on && off.is_ok() && !self.has_wrong_plug(at) {
-            self.tell(|w| format!("{}: is switched off by {}", w.nodes[at].name, w.nodes[node].name));
+            self.tell(|w| format!("{}: is fenced by {}", w.nodes[at].name, w.nodes[node].name));
             self.power_cut(at, Some(BOOT));
         }
         let (victim, off) = (self.nodes[at].name.clone(), off.map_err(str::to_owned));
         self.input(node, Input::Reply(Reply::Fenced { node: victim, off }));
     }
 
-    /// D2: nothing without a copy is started while it runs on a machine with a fence.
+    /// Checks D2: a group without a replica is not started while it runs on a node that has a fence device.
     pub(crate) fn judge_fenced(&mut self, index: usize, group: usize) {
         let fenced = |other: &usize| self.nodes[index].settings.fenced.contains(&self.nodes[*other].name);
         let runs = |other: &usize| self.nodes[*other].resources[group].found == Condition::Running;
         let first = self.nodes[index].resources[group].found == Condition::Stopped;
         let excused = self.plan.groups()[group].copy.is_some() || self.data[group].excused;
         if first && !excused && (0..self.nodes.len()).filter(|other| *other != index).filter(fenced).any(|o| runs(&o)) {
-            let what =
-                format!("{} starts group {group}, which runs on a machine that is not off", self.nodes[index].name);
+            let what = format!("{} starts group {group}, which still runs on an unfenced node", self.nodes[index].name);
             self.oracle.break_rule(Invariant::D2, self.now, what);
         }
     }

@@ -1,22 +1,21 @@
-//! What happens to whole machines: they stand still, lose files, have their clocks set; all of heart and hands dies.
-//! Not here: power (world.rs), and disks that do not work (disk.rs).
+//! Actions on a whole node: freezes, damaged state files, clock steps, reloads and manual interference.
 
 use crate::clock::{MS, SECOND};
 use crate::script::Harm;
 use crate::world::World;
 use systole_core::{Ask, Condition, Failback, Input};
 
-/// The wall clock of all machines when the world begins, in seconds; those that run right.
+/// The correct wall-clock time at the start of a simulation, in Unix seconds.
 const BEGINNING_S: u64 = 1_700_000_000;
 
 impl World {
-    /// What a node believes the time of day to be, in seconds.
+    /// Returns a node's wall-clock time in Unix seconds.
     pub(crate) fn wall_s(&self, index: usize) -> u64 {
         (BEGINNING_S + self.now / SECOND).saturating_add_signed(self.nodes[index].wall_error_s)
     }
 
     pub(crate) fn harm(&mut self, index: usize, harm: Harm) {
-        self.tell(|w| format!("{}: what it keeps on disk: {harm:?}", w.nodes[index].name));
+        self.tell(|w| format!("{}: persistent state is damaged: {harm:?}", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
         self.witness.misled = true;
         match harm {
@@ -33,7 +32,7 @@ impl World {
                 node.disk.peers.clear();
                 (node.disk.pause, node.disk.agreed) = (None, None);
                 node.disk.rights.clear();
-                // The identity is in one of those files.
+                // The node's UUID is stored in one of the lost files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
             }
             Harm::Torn => match node.disk.peers.keys().nth(place).cloned() {
@@ -52,7 +51,7 @@ impl World {
         node.wall_error_s = node.wall_error_s.saturating_add(seconds);
     }
 
-    /// The machine stands still, and its monotonic clock with it. What reaches it meanwhile is lost.
+    /// Freezes the node and its monotonic clock. Frames that arrive meanwhile are lost.
     pub fn freeze(&mut self, index: usize, span: u64, told: bool) {
         let now = self.now;
         let node = &mut self.nodes[index];
@@ -62,11 +61,11 @@ impl World {
         node.frozen = Some((now, told));
         node.paused_until = Some(now + span);
         node.away_at = Some(now);
-        self.tell(|w| format!("{}: the machine stands still for {} ms", w.nodes[index].name, span / MS));
+        self.tell(|w| format!("{}: freezes for {} ms", w.nodes[index].name, span / MS));
         self.leaders_change();
     }
 
-    /// It runs again, and knows of it only if it was a suspend.
+    /// Ends a freeze. The node notices it only if it was a suspend.
     pub(crate) fn thaw(&mut self, index: usize, since: u64, told: bool) {
         let now = self.now;
         let node = &mut self.nodes[index];
@@ -74,13 +73,13 @@ impl World {
         node.frozen = None;
         node.clock.stood += node.clock.length_of(span);
         node.wake += span;
-        // The lifetimes of its addresses stood still with it.
+        // The lifetimes of its addresses were frozen too.
         node.kept_at += span;
         node.releasing_until = node.releasing_until.map(|until| until.max(now.min(until + span)));
         self.leaders_change();
         if told && span / MS > 100 {
             self.input(index, Input::Stalled { for_ms: span / MS });
-            // What the core would have done long ago is no second stall.
+            // Overdue timers must not be reported as a second stall.
             let node = &mut self.nodes[index];
             node.wake = node.wake.max(now);
         } else {
@@ -88,7 +87,7 @@ impl World {
         }
     }
 
-    /// Other files from now on, at the next start.
+    /// Changes the node's configuration, and restarts its daemon to apply it.
     pub(crate) fn reload(&mut self, index: usize) {
         if self.nodes[index].core.is_none() || !self.nodes[index].hands_up {
             return;
@@ -104,14 +103,14 @@ impl World {
         self.ask(index, Ask::Shutdown);
     }
 
-    /// An administrator takes the address away and ends a service, and hands does not see it: harder than what it does, which
-    /// is to put the address back and to report the service.
+    /// Removes the address and stops a service without the daemon noticing. This is harsher than reality, where the
+    /// hands process restores the address and reports the service.
     pub(crate) fn take_away(&mut self, index: usize, group: usize) {
         let resource = &mut self.nodes[index].resources[group];
         if resource.holds && resource.job.is_none() && resource.found == Condition::Running {
             (resource.holds, resource.found) = (false, Condition::Partial);
             (resource.lied, resource.taken_away) = (true, true);
-            self.tell(|w| format!("{}: somebody takes group {group} away by hand", w.nodes[index].name));
+            self.tell(|w| format!("{}: an operator stops group {group} by hand", w.nodes[index].name));
         }
     }
 }

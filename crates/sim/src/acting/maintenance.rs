@@ -1,5 +1,4 @@
-//! Maintenance as hands does its part: it keeps the record on disk, and leaves everything running while it lasts.
-//! Not here: what is left alone (systole-core), who is excused for that (oracle/maintained.rs).
+//! The hands process during maintenance: it persists the maintenance record and leaves services running.
 
 use crate::brain::Brain;
 use crate::clock::SECOND;
@@ -8,7 +7,7 @@ use crate::world::World;
 use systole_core::{Input, Pause};
 
 impl World {
-    /// Heart has decided something; does it leave everything alone?
+    /// Records whether the core is in maintenance after an input.
     pub(crate) fn note_maintenance(&mut self, index: usize) {
         let (now, node) = (self.now, &mut self.nodes[index]);
         let left = nanos(node.core.as_ref().map(Brain::maintenance_left).unwrap_or_default());
@@ -18,7 +17,7 @@ impl World {
         }
     }
 
-    /// Does hands leave what runs to the next heart when this one is gone?
+    /// Would the hands process leave services running if the heart process died?
     pub(crate) fn is_spared(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         node.hands_up && node.core.as_ref().is_some_and(|core| core.stays().is_some())
@@ -31,13 +30,13 @@ impl World {
         end.map_or(0, |end| (end + dead + 3 * SECOND).saturating_sub(self.now))
     }
 
-    /// Written at once: what a slow disk costs is tried with other files.
+    /// Persists the maintenance record at once. Slow disks are simulated for the other state files.
     pub(crate) fn keep_pause(&mut self, index: usize, pause: Pause) {
         let wall = self.wall_s(index);
         self.nodes[index].disk.pause = Some((pause, wall)).filter(|(pause, _)| pause.left_ms.max(pause.echo_ms) > 0);
     }
 
-    /// A new hands says what it has read.
+    /// Reports the persisted maintenance record when the hands process starts.
     pub(crate) fn tell_pause(&mut self, index: usize) {
         let wall = self.wall_s(index);
         let Some((mut pause, written)) = self.nodes[index].disk.pause.clone() else { return };

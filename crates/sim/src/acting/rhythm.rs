@@ -1,16 +1,15 @@
-//! Troubles that come and go by turns: bursts, flapping cables, a starved or flooded heart, a clone that goes on speaking.
-//! Not here: troubles that are simply there (acting.rs).
+//! Periodic faults: bursts of loss, flapping links, a starved or flooded heart process, and a clone that keeps sending.
 
 use crate::clock::MS;
 use crate::script::Trouble;
 use crate::world::{Happening, World};
 
-/// A trouble with turns that goes on.
+/// An active periodic fault.
 #[derive(Debug, Clone)]
 pub(crate) struct Rhythm {
     pub(crate) id: u64,
     trouble: Trouble,
-    /// Its bad half is on.
+    /// The fault is in its harmful phase.
     on: bool,
 }
 
@@ -31,14 +30,14 @@ impl World {
         }
     }
 
-    /// All of them end at once.
+    /// Ends all periodic faults.
     pub(crate) fn rhythms_end(&mut self) {
         while let Some(rhythm) = self.rhythms.first() {
             self.rhythm_ends(rhythm.trouble);
         }
     }
 
-    /// The next turn of a rhythm, if it still goes on.
+    /// Switches a periodic fault to its next phase, if it is still active.
     pub(crate) fn turn(&mut self, id: u64) {
         let Some(rhythm) = self.rhythms.iter_mut().find(|r| r.id == id) else { return };
         rhythm.on = !rhythm.on;
@@ -47,7 +46,7 @@ impl World {
         self.push(self.now + span, Happening::Turn { id });
     }
 
-    /// One half of a rhythm begins; gives its length.
+    /// Starts one phase, and returns its duration.
     fn swing(&mut self, trouble: Trouble, on: bool) -> u64 {
         match trouble {
             Trouble::Bursts { link } => {
@@ -67,7 +66,7 @@ impl World {
                 }
                 span
             }
-            // Always below what heart itself calls a stall.
+            // These pauses are too short for the heart process to report a stall.
             Trouble::Flood { node } => {
                 let span = if on { self.random.span(20, 90) } else { self.random.span(1, 20) };
                 if on {

@@ -1,5 +1,4 @@
-//! A heart that does not run or ends, and what the kernel does then: addresses that nobody renews go away.
-//! Not here: which machine is entitled to what (the core).
+//! Address expiry: the kernel removes the service addresses that a stalled or dead heart process no longer renews.
 
 use crate::brain::Brain;
 use crate::clock::{MS, SECOND};
@@ -9,38 +8,38 @@ use crate::world::{Happening, KERNEL_LATE, World};
 use std::collections::BTreeSet;
 use systole_core::{Body, Message, Moment};
 
-/// By which an address is still there when no heart renews it.
+/// The remaining lifetime of an address that is not being renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Right {
-    /// When it ends, by the clock of its machine.
+    /// The time of expiry, on the node's clock.
     pub(crate) until: u64,
     pub(crate) ground: Ground,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ground {
-    /// It was renewed with the last beat.
+    /// The address was renewed with the last heartbeat.
     LastBeat,
-    /// Its daemon was to come back.
+    /// The lifetime was extended for a restart of the daemon.
     Restart,
-    /// Nobody takes it before its end.
+    /// The lifetime was extended to the end of maintenance.
     Maintenance,
 }
 
 impl World {
-    /// Heart does not run for a while; hands does.
+    /// Stalls the heart process. The hands process keeps running.
     pub fn pause(&mut self, index: usize, span: u64) {
         let until = self.now + span;
         let node = &mut self.nodes[index];
         if node.runs() {
             node.paused_until = Some(until);
             node.away_at = Some(self.now);
-            self.tell(|w| format!("{}: heart does not run for {} ms", w.nodes[index].name, span / MS));
+            self.tell(|w| format!("{}: the heart process stalls for {} ms", w.nodes[index].name, span / MS));
             self.rights_run_out(index);
         }
     }
 
-    /// With a beat, if a quarter of a lifetime has passed since the last time, as heart does it.
+    /// Renews the addresses with a heartbeat once a quarter of their lifetime has passed, as the daemon does.
     pub(crate) fn renew_rights(&mut self, index: usize, message: &Message) {
         if !matches!(message.body, Body::Status { .. }) {
             return;
@@ -53,8 +52,8 @@ impl World {
         }
     }
 
-    /// Heart refreshes nothing now. What an earlier life left is neither renewed nor shortened before it is known to be this
-    /// node's.
+    /// Schedules the expiry of the addresses when renewal stops. An address left by an earlier incarnation keeps its
+    /// lifetime until the node has adopted it.
     pub(crate) fn rights_run_out(&mut self, index: usize) {
         let Some(seconds) = self.plan.lifetime_s() else { return };
         let node = &self.nodes[index];
@@ -63,8 +62,8 @@ impl World {
         self.grant(index, Right { until, ground: Ground::LastBeat });
     }
 
-    /// Heart ends and leaves everything running. Its addresses live for `lifetime_s` from `since`, by its own
-    /// clock.
+    /// Ends the daemon for a restart, leaving services running. The addresses last for `lifetime_s` from `since`, on
+    /// the node's clock.
     pub(crate) fn restarts(&mut self, index: usize, since: Moment, lifetime_s: u32) {
         self.tell(|w| format!("{}: ends, and leaves its addresses for {lifetime_s} s", w.nodes[index].name));
         self.grant(index, Right { until: since.0 + u64::from(lifetime_s) * SECOND, ground: Ground::Restart });
@@ -75,7 +74,7 @@ impl World {
         self.start_again(index, 5000);
     }
 
-    /// What heart has renewed stays by that right, and up to the end of a maintenance.
+    /// Gives the renewed addresses this lifetime, extended to the end of any maintenance.
     fn grant(&mut self, index: usize, right: Right) {
         let node = &mut self.nodes[index];
         let (maintained, stays) = node.core.as_ref().and_then(Brain::stays).unwrap_or_default();
@@ -90,14 +89,14 @@ impl World {
         }
     }
 
-    /// The kernel takes the addresses away whose right ends then, and was not renewed.
+    /// Removes the addresses whose lifetime ends at `until` and was not renewed.
     pub(crate) fn expire(&mut self, index: usize, until: u64) {
         let node = &self.nodes[index];
-        // The clock of its kernel stands still with the machine.
+        // The kernel's clock stops while the node is frozen.
         if let (Some((since, _)), Some(runs)) = (node.frozen, node.paused_until) {
             return self.push(runs + self.now.saturating_sub(since), Happening::Expires { node: index, until });
         }
-        // Nor did it go on if that was over before.
+        // A freeze that has already ended delays the expiry too.
         let due = node.clock.reaches(Moment(until)) + KERNEL_LATE;
         if due > self.now {
             return self.push(due, Happening::Expires { node: index, until });
@@ -107,31 +106,31 @@ impl World {
             if resource.holds && resource.right.is_some_and(|right| right.until == until) {
                 resource.expire();
                 self.oracle.note_lapse(index, group);
-                self.tell(|w| format!("{}: the kernel takes the address of group {group} away", w.nodes[index].name));
+                self.tell(|w| format!("{}: the address of group {group} expires", w.nodes[index].name));
             }
         }
     }
 
-    /// Heart runs again: is anything gone that it renewed before?
+    /// Resumes renewal after a stall, and returns whether any address has expired meanwhile.
     pub(crate) fn has_lapsed(&mut self, index: usize) -> bool {
         let now = self.nodes[index].clock.shows(self.now).0;
         self.renew_again(index).iter().any(|right| right.until <= now)
     }
 
-    /// The rights by which was there what heart renews from now on.
+    /// Resumes the renewal of addresses, and returns the lifetimes that this cancels.
     fn renew_again(&mut self, index: usize) -> Vec<Right> {
         let node = &mut self.nodes[index];
-        // Every beat asks, and hardly ever is there one.
+        // Fast path: this runs for every heartbeat, and there is rarely anything to do.
         if node.resources.iter().all(|resource| resource.right.is_none()) {
             return Vec::new();
         }
         node.renewed().filter_map(|(_, resource)| resource.right.take()).collect()
     }
 
-    /// S1 while a node is being restarted: nobody starts what it left running before its addresses are gone.
+    /// Checks S1 during a daemon restart: no peer starts a group that was left running before its addresses expire.
     pub(crate) fn judge_left(&mut self, index: usize, other: usize, group: usize) {
         let (me, there) = (&self.nodes[index], &self.nodes[other]);
-        // A machine that stands still, or whose clock stood still, keeps its addresses for longer; nothing it says can help that.
+        // A freeze prolongs the addresses, which no message can prevent.
         let stood = there.frozen.is_some() || there.clock.stood > 0 || me.clock.stood > 0;
         let left = |right: Right| right.ground == Ground::Restart;
         if there.resources[group].holds && there.resources[group].right.is_some_and(left) && !stood {
@@ -140,13 +139,13 @@ impl World {
         }
     }
 
-    /// Everything is released and said.
+    /// Ends the daemon after a clean shutdown.
     pub(crate) fn leaves(&mut self, index: usize) {
-        self.tell(|w| format!("{}: ends in good order", w.nodes[index].name));
+        self.tell(|w| format!("{}: shuts down cleanly", w.nodes[index].name));
         self.judge_exit(index);
-        let anew = self.nodes[index].core.as_ref().and_then(Brain::starts_anew_after);
+        let delay = self.nodes[index].core.as_ref().and_then(Brain::starts_anew_after);
         self.end_heart(index);
-        match anew {
+        match delay {
             Some(span) => {
                 let life = self.nodes[index].life;
                 self.push(self.now + nanos(span), Happening::Boot { node: index, life });

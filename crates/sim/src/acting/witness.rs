@@ -1,5 +1,5 @@
-//! The witness of a pair: the shipped one as a machine, the ways to it, and addresses that a holder withholds.
-//! Not here: a folder (witness/folder.rs), whether the nodes did right (oracle/votes.rs).
+//! The witness of a pair: the real witness logic on a simulated host, the network path to it, and addresses that a node
+//! withholds without quorum. See witness/folder.rs for witness stores.
 
 mod folder;
 
@@ -23,13 +23,14 @@ pub(crate) struct Witnessing {
     /// Idle time that was skipped. The clock of the witness machine does not count it.
     pub(crate) skipped: u64,
     folder: Folder,
-    /// What the second node sees in its place, and what will be restored.
+    /// The cached view that the second node has instead of the store.
     cache: Option<Folder>,
     backup: Option<Folder>,
     ailments: Ailments,
-    /// When anything of it was last broken or mended.
+    /// When a fault of the witness last began or ended.
     pub(crate) troubled_at: Option<u64>,
-    /// A node has lost what it had agreed to, or a folder has said yes twice or lost a write: no rule can keep its promise then.
+    /// A node has lost its quorum state, or the store has created an entry twice or lost a write. No quorum rule is
+    /// safe then.
     pub(crate) misled: bool,
 }
 
@@ -43,18 +44,18 @@ struct Ailments {
     loses_writes: u32,
     shared: u32,
     slow_ms: u64,
-    /// For each node: nothing passes; no beat passes.
+    /// For each node, the faults that block all traffic. `filtered` counts those that block only heartbeats.
     cut: [u32; 2],
     filtered: [u32; 2],
 }
 
-/// What is on its way between a node and the witness.
+/// A message in flight between a node and the witness.
 #[derive(Debug, Clone)]
 pub(crate) enum Errand {
     Beat(Message),
     Answer(Message),
     Request(Request),
-    /// For that life of hands.
+    /// A store's response, for this incarnation of the hands process.
     Reply(u64, Input),
 }
 
@@ -84,7 +85,7 @@ impl Witnessing {
         self.misled && self.cache.is_some()
     }
 
-    /// Has nothing been wrong with it since then?
+    /// Has the witness been free of faults since then?
     pub(crate) fn is_well_since(&self, since: u64) -> bool {
         self.ailments == Ailments::default() && self.cache.is_none() && self.troubled_at.is_none_or(|at| at < since)
     }
@@ -95,7 +96,7 @@ fn machine(plan: &Plan, life: u64, now: u64) -> Option<Witness> {
     Some(Witness::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
 }
 
-/// As fast as a clock may be, which is the worst for a lease.
+/// The witness's clock runs as fast as allowed, which is the worst case for a lease.
 fn clock(now: u64) -> Moment {
     Moment(now + now / 100)
 }
@@ -122,7 +123,9 @@ impl World {
             }
             Trouble::Witness(Ailment::Restored) => {
                 let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.folder.clone()));
-                if let Some(backup) = backup.filter(|_| !on) {
+                if let Some(backup) = backup
+                    && !on
+                {
                     (self.witness.folder, self.witness.misled) = (backup, true);
                 }
                 None
@@ -134,7 +137,7 @@ impl World {
     }
 
     pub(crate) fn witness_forgets(&mut self) {
-        self.tell(|_| "the witness forgets everything".into());
+        self.tell(|_| "the witness loses its state".into());
         let witness = &mut self.witness;
         witness.lives += 1;
         // Every other time its disk is lost too.
@@ -156,7 +159,7 @@ impl World {
         restarts || machine.status(clock(self.now - self.witness.skipped)).iter().any(counting)
     }
 
-    /// It is on the first network.
+    /// Does the node reach the witness, which is on the first network?
     fn reaches_witness(&self, node: usize) -> bool {
         let network = self.links.iter().position(|(_, medium)| *medium == Medium::Lan);
         let ailments = &self.witness.ailments;
@@ -167,16 +170,16 @@ impl World {
         self.random.span(0, 1) + self.random.below((self.weather.delay_ms + self.witness.ailments.slow_ms) * MS + 1)
     }
 
-    fn send_errand(&mut self, node: usize, after: u64, errand: Errand) {
-        self.push(self.now + after, Happening::Witness { node, errand: Box::new(errand) });
+    fn send_errand(&mut self, node: usize, after: u64, traffic: Errand) {
+        self.push(self.now + after, Happening::Witness { node, traffic: Box::new(traffic) });
     }
 
-    /// A frame between a node and a witness machine, either way.
-    fn send_frame(&mut self, node: usize, errand: Errand) {
+    /// Sends a frame between a node and the witness host, in either direction.
+    fn send_frame(&mut self, node: usize, traffic: Errand) {
         let passes = self.reaches_witness(node) && self.witness.ailments.filtered[node] == 0;
         if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.weather.lost()) {
             let way = self.way_to_witness();
-            self.send_errand(node, way, errand);
+            self.send_errand(node, way, traffic);
         }
     }
 
@@ -186,11 +189,13 @@ impl World {
         }
     }
 
-    pub(crate) fn run_errand(&mut self, node: usize, errand: Errand) {
-        match errand {
+    pub(crate) fn run_errand(&mut self, node: usize, traffic: Errand) {
+        match traffic {
             Errand::Beat(beat) => {
                 let Witnessing { machine, lives, ailments, .. } = &mut self.witness;
-                if let Some(machine) = machine.as_mut().filter(|_| ailments.full == 0) {
+                if let Some(machine) = machine.as_mut()
+                    && ailments.full == 0
+                {
                     machine.book = machine.next_book(&beat, || *lives as u32).or(machine.book.take());
                 }
                 if let Some(machine) = machine {
@@ -198,7 +203,9 @@ impl World {
                 }
                 let now = clock(self.now - self.witness.skipped);
                 let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(now, &beat));
-                if let Some(answer) = answer.filter(|_| self.witness.ailments.mute == 0 || self.random.chance(500)) {
+                if let Some(answer) = answer
+                    && (self.witness.ailments.mute == 0 || self.random.chance(500))
+                {
                     self.send_frame(node, Errand::Answer(answer));
                 }
             }
@@ -213,10 +220,13 @@ impl World {
         }
     }
 
-    /// Hands takes the addresses of these groups off, and puts those back that it had taken off before.
+    /// Removes the addresses of these groups, and restores all others that were withheld.
     pub(crate) fn withhold(&mut self, index: usize, groups: &[GroupId]) {
         let node = &mut self.nodes[index];
-        for (group, resource) in node.settings.groups.iter().zip(&mut node.resources).filter(|_| node.hands_up) {
+        if !node.hands_up {
+            return;
+        }
+        for (group, resource) in node.settings.groups.iter().zip(&mut node.resources) {
             // Hands still counts an expired address as its own, and adds it again together with withheld ones.
             let has_expired =
                 groups.contains(&group.id) && !resource.holds && !resource.taken_away && resource.expired.is_some();

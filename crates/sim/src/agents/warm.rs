@@ -1,30 +1,29 @@
-//! Jobs about warm services, which run on every node, and what moves beside them.
-//! Not here: what the cores make of it, the judgement (oracle/warm.rs).
+//! The results of jobs for groups with warm services, which run on every node.
 
 use super::Resource;
 use crate::jobs::end_stop;
 use systole_core::{Condition, Outcome};
 
-/// The address goes, the service runs on, or stays as dead as it was.
+/// Removes the address, and leaves the warm service as it is.
 pub(crate) fn end_yield(resource: &mut Resource) -> Outcome {
     if resource.manners.stop_lies {
         return Outcome::Done;
     }
     if resource.manners.stop_fails > 0 {
-        // There may be others beside the warm one.
+        // The group may have other services, which fail to stop.
         return end_stop(resource);
     }
     (resource.holds, resource.withheld, resource.found) = (false, false, Condition::Stopped);
     Outcome::Done
 }
 
-/// Nothing but the address was missing.
+/// Completes a start for which only the address was missing.
 pub(crate) fn end_take(resource: &mut Resource) -> Outcome {
     (resource.found, resource.lied) = (Condition::Running, false);
     Outcome::Done
 }
 
-/// `bound`: it listens on the address of its group alone.
+/// Completes the start of a warm service. A `bound` service listens only on the service address, and fails without it.
 pub(crate) fn end_warm(resource: &mut Resource, bound: bool) -> Outcome {
     let manners = resource.manners;
     if bound && !resource.holds && manners.hangs == 0 {
@@ -47,7 +46,7 @@ pub(crate) fn end_cool(resource: &mut Resource) -> Outcome {
         return Outcome::Done;
     }
     if resource.manners.stop_fails > 0 || resource.manners.hangs > 0 {
-        return Outcome::Stuck { why: "apache2: does not stop".into() };
+        return Outcome::Stuck { why: "apache2: failed to stop".into() };
     }
     (resource.warm, resource.down) = (false, None);
     Outcome::Done

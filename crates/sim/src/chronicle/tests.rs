@@ -1,4 +1,4 @@
-//! Figures from changes of the truth.
+//! Tests of the statistics that are computed from a run's log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

@@ -1,12 +1,11 @@
-//! Pairs whose data are guarded, under all misfortunes of other seeds.
-//! Not here: what copies and fences do (acting/).
+//! Generates pairs with replicas or fence devices, under the faults of ordinary seeds.
 
 use super::draw;
 use crate::random::Random;
 use crate::script::{Act, Ending, Script, Trouble};
 
-/// The first group has a copy, or there are fences, or both. Three seeds in four harm no state directory, so that nothing excuses
-/// a lost write there.
+/// Generates a pair with a replicated first group, fence devices, or both. Three seeds in four damage no state
+/// directory, so that nothing excuses a lost write.
 pub fn draw_data(seed: u64) -> Script {
     let mut random = Random::new(seed ^ 0x6461_7461);
     let mut script = draw(random.number());
@@ -25,7 +24,7 @@ pub fn draw_data(seed: u64) -> Script {
         plan.give_database(0);
     }
     let keeps = |act: &Act| match act {
-        // With the key anybody can say that a copy is complete.
+        // An attacker with the key could claim that a replica is in sync.
         Act::Forge { .. } | Act::Trouble { trouble: Trouble::Clone { .. }, .. } => false,
         Act::Harm { .. } | Act::Anew { .. } | Act::Trouble { trouble: Trouble::DiskUnreadable { .. }, .. } => harms,
         _ => true,

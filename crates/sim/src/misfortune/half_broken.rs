@@ -1,5 +1,5 @@
-//! Clusters whose safeguards break halfway: a witness, a fence, a service, a state directory or one direction of a link.
-//! Not here: what such a cluster must survive (oracle/ready.rs).
+//! Generates clusters with a partly broken witness, fence device, service, state directory or link. See oracle/ready.rs
+//! for what they must survive.
 
 use super::witness::{self, lasting, plain_pair};
 use crate::plan::Plan;

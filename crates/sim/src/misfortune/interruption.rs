@@ -1,5 +1,5 @@
-//! A healthy pair, and one event that looks like a power failure for a while: a pause, a blocked switch port, or a limit on ICMP.
-//! Not here: the outage that it may cost (oracle/outage.rs).
+//! Generates a healthy pair and one event that briefly looks like a power failure: a freeze, a blocked switch port, or
+//! an ICMP rate limit. See oracle/outage.rs for the outage that it may cost.
 
 use super::witness::{self, plain_pair};
 use crate::plan::Plan;
@@ -12,6 +12,7 @@ const SETTLED_MS: u64 = 45_000;
 /// Enough for the longest interruption, and for a failback after it.
 const WATCHED_MS: u64 = 90_000;
 
+/// Generates the script of one interruption.
 pub fn draw_interruption(seed: u64) -> Script {
     let mut random = Random::new(seed);
     let mut plan = pair(&mut random);

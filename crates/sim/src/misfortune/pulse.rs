@@ -1,11 +1,11 @@
-//! A minute in which the pulse can be misread: daemons that fail while their kernels answer, bad weather, and machines that pause
-//! for any time. Nothing cuts the way between the two kernels, which the pulse cannot tell from a power cut.
-//! Not here: what must come of it (run.rs).
+//! Generates faults that could mislead the host probe: failed daemons on live hosts, packet loss, and freezes of any
+//! length. There are no partitions, which the probe cannot tell from a power failure.
 
 use super::witness::{lasting, plain_pair};
 use crate::random::Random;
 use crate::script::{Act, Ending, Script, Step, Trouble};
 
+/// Generates a script of about one minute for a pair.
 pub fn draw_pulse(seed: u64) -> Script {
     let mut random = Random::new(seed);
     let plan = plain_pair(&mut random);

@@ -1,5 +1,4 @@
-//! Which pairs have a witness, and what goes wrong with it. By dice of their own, so that the rest of a seed stays as it is.
-//! Not here: what that does (acting/witness.rs).
+//! Generates witnesses and their faults.
 
 use crate::plan::Plan;
 use crate::random::Random;
@@ -7,7 +6,7 @@ use crate::script::{Act, Ailment, Ending, Script, Step, Trouble};
 use std::time::Duration;
 use systole_core::{NodeName, ThirdVoice};
 
-/// Two pairs in five have one.
+/// Gives two pairs in five a witness, and adds faults of it.
 pub(super) fn with_witness(seed: u64, plan: Plan, acts: &mut Vec<Step>) -> Plan {
     let mut random = Random::new(seed.rotate_left(32) ^ 0x766f_7465);
     if plan.count() != 2 || !random.chance(400) {
@@ -28,8 +27,8 @@ pub(super) fn with_witness(seed: u64, plan: Plan, acts: &mut Vec<Step>) -> Plan 
         acts.push(Step { at_ms: random.below(end + 1), act });
     }
     acts.sort_by_key(|step| step.at_ms);
-    let voice = drawn(&mut random, &plan);
-    plan.witnessed_by(&voice)
+    let witness = drawn(&mut random, &plan);
+    plan.witnessed_by(&witness)
 }
 
 pub(super) fn drawn(random: &mut Random, plan: &Plan) -> ThirdVoice {
@@ -46,7 +45,7 @@ pub(super) fn lasting(random: &mut Random, trouble: Trouble) -> Act {
     Act::Trouble { trouble, ms: Some(200 + random.below(39_800)) }
 }
 
-/// Two nodes with the same files.
+/// Generates two nodes with the same configuration.
 pub(super) fn plain_pair(random: &mut Random) -> Plan {
     loop {
         let plan = Plan::drawn(random);
@@ -56,8 +55,8 @@ pub(super) fn plain_pair(random: &mut Random) -> Plan {
     }
 }
 
-/// The boot of a pair with a witness, and then a minute of what must move nothing: up to a fifth of the frames lost, a witness that is slow or
-/// gone, a dead router.
+/// Generates two scripts for a pair with a witness: its boot, and a minute of faults that must move nothing. These are
+/// up to 20% packet loss, a slow or dead witness, and a dead router.
 pub fn draw_harmless(seed: u64) -> (Script, Script) {
     let mut random = Random::new(seed);
     let plan = plain_pair(&mut random);
@@ -72,10 +71,10 @@ pub fn draw_harmless(seed: u64) -> (Script, Script) {
         acts.push(Step { at_ms: 15_000 + random.below(30_000), act: lasting(&mut random, trouble) });
     }
     acts.sort_by_key(|step| step.at_ms);
-    let voice = drawn(&mut random, &plan);
+    let witness = drawn(&mut random, &plan);
     let boot = Script {
         dice: random.number(),
-        plan: plan.witnessed_by(&voice),
+        plan: plan.witnessed_by(&witness),
         acts: boots,
         ending: Ending::After { ms: 15_000 },
     };

@@ -1,29 +1,28 @@
-//! Numbers of an old node: its own, kept for those who missed one, and those of the other node.
-//! Not here: what the messages mean.
+//! Sequence numbers in the Heartbeat model: retransmission of its own messages, and gaps in the peer's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use systole_core::{Body, Generation, Message, Output, Sequence};
 
-/// The number of its own messages that it keeps.
+/// The number of sent messages kept for retransmission.
 const KEPT_MAX: usize = 500;
-/// A hole that is larger is not asked for.
+/// The largest gap for which retransmission is requested.
 const HOLE_MAX: u64 = 250;
-/// It acknowledges each tenth message; which one, the original throws dice for.
+/// The last digit of the sequence numbers that are acknowledged. Heartbeat picks it at random.
 const ACKNOWLEDGED: u64 = 3;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Numbers {
     own: u64,
     kept: BTreeMap<u64, Message>,
-    /// Life and newest number of the other node.
+    /// The peer's generation and newest sequence number.
     known: Option<(Generation, u64)>,
     missing: BTreeSet<u64>,
-    /// To be acknowledged as soon as nothing before it is missing.
+    /// The number to acknowledge once no earlier message is missing.
     owed: Option<u64>,
 }
 
 impl Numbers {
-    /// The number of the next message; the aside ones have none.
+    /// Allocates the next sequence number. Flow-control messages have none.
     pub(super) fn next(&mut self, body: &Body) -> Option<Sequence> {
         if matches!(body, Body::Ack { .. } | Body::Rexmit { .. } | Body::RexmitRefused { .. }) {
             return None;
@@ -41,13 +40,13 @@ impl Numbers {
         }
     }
 
-    /// Is that a message of the life that is known already, and a new one?
+    /// Is this a new message of the known generation?
     pub(super) fn goes_on(&self, message: &Message) -> bool {
         let number = message.generation.zip(message.sequence);
         self.known.is_some_and(|(life, last)| number.is_some_and(|(g, s)| g == life && s.0 > last))
     }
 
-    /// Counts it; true when it is to be acted on (6.4). What the other node missed is said again.
+    /// Records a received message, and returns whether to act on it. Also serves retransmission requests.
     pub(super) fn accept(&mut self, message: &Message, out: &mut VecDeque<Output>) -> bool {
         let (Some(life), Some(Sequence(number))) = (message.generation, message.sequence) else {
             if let Body::Rexmit { first, last } = message.body {
@@ -60,7 +59,7 @@ impl Numbers {
         match self.known {
             Some((known, _)) if life < known => false,
             Some((known, last)) if life == known => self.count(last, number, life),
-            // A new life begins with a status.
+            // A new generation is accepted only with a status message.
             _ if status => {
                 self.known = Some((life, number));
                 self.missing.clear();

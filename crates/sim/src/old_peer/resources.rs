@@ -1,5 +1,4 @@
-//! Resources of an old node: two bits and a handover in three phases.
-//! Not here: when it hears anything, and numbers.
+//! Resource management in the Heartbeat model: two ownership bits, and a handover in three phases.
 
 use super::OldPeer;
 use std::collections::{BTreeMap, VecDeque};
@@ -8,10 +7,10 @@ use systole_core::message::Hold;
 use systole_core::output::GroupChange;
 use systole_core::{Body, Event, GroupId, Job, JobId, JobKind, Moment, NodeState, Output, Settings, Which};
 
-/// It waits so long before it takes what nobody claims, and for the answer to `me`.
+/// The wait before unclaimed resources are taken, and the timeout for the response to `me`.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Its own half and the other one, as it sees them.
+/// A selection of groups: the local ones, whose home is this node, and the foreign ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Bits {
     local: bool,
@@ -41,7 +40,7 @@ impl Bits {
         }
     }
 
-    /// What the other node means by the word.
+    /// Converts from the peer's point of view.
     fn of_theirs(hold: Hold) -> Bits {
         match hold {
             Hold::None => Bits::NONE,
@@ -51,7 +50,7 @@ impl Bits {
         }
     }
 
-    /// The word that the other node would use for it.
+    /// Converts to the peer's point of view.
     fn mirrored(self) -> Bits {
         Bits { local: self.foreign, foreign: self.local }
     }
@@ -76,35 +75,35 @@ enum Phase {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Standby {
     Not,
-    /// It said `me`.
+    /// The node has sent `me`, offering these groups.
     Asked {
         bits: Bits,
         at: Moment,
     },
-    /// It has said `done`, or will when its scripts have ended.
+    /// The node has sent `done`, or will when its scripts have finished.
     Giving {
         bits: Bits,
     },
-    /// It said `other`.
+    /// The node has sent `other`, accepting these groups.
     Taking {
         bits: Bits,
     },
 }
 
-/// What follows when its scripts have ended.
+/// The step to take when all scripts have finished.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Then {
-    /// It has taken its half, or everything.
+    /// Report the groups that the node has started.
     Report,
-    /// It has released.
+    /// Confirm the release of these groups.
     Released { bits: Bits },
-    /// It has acquired what was given.
+    /// Confirm the start of the groups that the peer handed over.
     Acquired { bits: Bits },
 }
 
 #[derive(Debug, Clone)]
 pub(super) struct Books {
-    /// Each group, its key, and whether it is of its own half.
+    /// The id and key of each group, and whether it is local.
     groups: Vec<(GroupId, String, bool)>,
     held: Bits,
     claimed: Bits,
@@ -112,7 +111,7 @@ pub(super) struct Books {
     phase: Phase,
     standby: Standby,
     due: bool,
-    /// The other node has said that it is stable, so failback is thought of until it is asked for.
+    /// The peer has reported that it is stable, and failback has not been requested since.
     thinks_of_failback: bool,
     jobs: BTreeMap<JobId, GroupId>,
     then: VecDeque<Then>,
@@ -141,7 +140,7 @@ impl Books {
         self.jobs.remove(&id);
     }
 
-    /// No script runs.
+    /// Have all scripts finished?
     pub(super) fn is_quiet(&self) -> bool {
         self.jobs.is_empty()
     }
@@ -152,13 +151,13 @@ impl Books {
 }
 
 impl OldPeer {
-    /// It is active now (8.2 a).
+    /// Announces that the node has become active.
     pub(super) fn start(&mut self) {
         self.books.phase = Phase::Starting;
         self.say(None, Body::Starting);
     }
 
-    /// What the other node says about resources.
+    /// Handles a resource message from the peer.
     pub(super) fn agree(&mut self, body: &Body) {
         match body {
             Body::Starting => {
@@ -178,17 +177,17 @@ impl OldPeer {
                 }
             }
             Body::AskResources { hold, info } => self.hand_over(*hold, info),
-            // The other node wants to have it: this one goes standby with the word turned.
+            // A takeover by the peer is a standby of this node, with local and foreign swapped.
             Body::Takeover { hold } => self.give(Bits::of_theirs(*hold)),
             Body::ShutDone => {
                 self.out.push_back(Output::Tell(Event::PeerLeft { node: self.other.clone() }));
-                self.take_everything("the other node has left");
+                self.take_everything("the peer has shut down");
             }
             _ => {}
         }
     }
 
-    /// Timers (8.2 e and g, 8.4).
+    /// Handles the timeouts of start-up and standby, and begins a failback that is due.
     pub(super) fn settle(&mut self) {
         if let Phase::Received { since } = self.books.phase
             && self.now.since(since) >= PATIENCE
@@ -207,17 +206,17 @@ impl OldPeer {
         }
     }
 
-    /// The other node is dead (8.3).
+    /// Takes over from a dead peer.
     pub(super) fn survive(&mut self) {
         let left = self.books.held == Bits::ALL;
         let result = if left { "unneeded" } else { "n_stnth" };
         self.say(None, Body::Stonith { node: self.other.to_string(), result: result.into() });
         if !left {
-            self.take_everything("the other node is dead");
+            self.take_everything("the peer is dead");
         }
     }
 
-    /// Wants to give (8.4); not while anything is in flux.
+    /// Offers groups to the peer, unless a transition is in progress.
     pub(super) fn give(&mut self, bits: Bits) {
         if self.state == NodeState::Active && self.books.is_settled() {
             self.books.standby = Standby::Asked { bits, at: self.now };
@@ -225,17 +224,17 @@ impl OldPeer {
         }
     }
 
-    /// It goes: everything is released, and that is said first (7.4).
+    /// Announces the shutdown, then stops all groups.
     pub(super) fn release_all(&mut self) {
         self.books.then.clear();
         let held = std::mem::replace(&mut self.books.held, Bits::NONE);
         self.books.standby = Standby::Not;
         self.books.phase = Phase::Init;
         self.report(Some("shutdown"));
-        self.run(JobKind::Stop, held, "it gives everything up");
+        self.run(JobKind::Stop, held, "shutting down");
     }
 
-    /// What follows when all scripts have ended.
+    /// Takes the steps that were waiting for the scripts to finish.
     pub(super) fn go_on(&mut self) {
         while self.books.is_quiet() {
             let Some(then) = self.books.then.pop_front() else { return };
@@ -280,7 +279,7 @@ impl OldPeer {
                 let lacking = bits.minus(self.books.held);
                 self.books.held = self.books.held.or(bits);
                 self.books.claimed = self.books.claimed.minus(bits);
-                self.run(JobKind::Start, lacking, "standby of the other node");
+                self.run(JobKind::Start, lacking, "the peer went to standby");
                 self.books.then.push_back(Then::Acquired { bits });
             }
             ("done", Standby::Giving { .. }) => {
@@ -298,13 +297,13 @@ impl OldPeer {
         }
     }
 
-    /// Takes its own half unless the other node has it (8.2 f).
+    /// Starts the local groups, unless the peer claims them.
     fn settle_down(&mut self) {
         self.books.phase = Phase::Stable;
         self.report(None);
         if !self.books.claimed.local && !self.books.held.local {
             self.books.held.local = true;
-            self.run(JobKind::Start, Bits::LOCAL, "its own half");
+            self.run(JobKind::Start, Bits::LOCAL, "this is its home node");
             self.books.then.push_back(Then::Report);
         }
     }
@@ -341,7 +340,7 @@ impl OldPeer {
             self.books.number += 1;
             let id = JobId(self.books.number);
             self.books.jobs.insert(id, group);
-            self.out.push_back(Output::Tell(Event::Group { group, key, change, why: why.into() }));
+            self.out.push_back(Output::Tell(Event::Group { group, key, change, why: why.into(), cause: None }));
             self.out.push_back(Output::Do(Job { id, group, kind, with: None, addresses_first: false }));
         }
     }

@@ -1,5 +1,5 @@
-//! The model beside what was captured of two originals: keepalive 0.5 s, deadtime 4 s, initdead 10 s, each node home of
-//! a group. The times of the captures depend on scripts and on the moment within a keepalive.
+//! Compares the model with captures of two real Heartbeat nodes: keepalive 0.5 s, deadtime 4 s, initdead 10 s, and one
+//! group on each. The bounds allow for script durations and the phase of the heartbeats.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::chronicle::Figures;

@@ -1,5 +1,5 @@
-//! The operator: a status request is answered at once (L10), and what was refused does not happen later by itself.
-//! Not here: what the questions set in motion.
+//! Checks operators' commands: a status request is answered at once (L10), and a refused command has no later effect
+//! (S7).
 
 use super::Invariant;
 use crate::world::World;
@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use systole_core::{Answer, Ask, AskId, GroupId, Input, Which};
 
 impl World {
-    /// The judge numbers its questions from here, far above those of operators.
+    /// The first id of the oracle's own requests, far above those of operators.
     pub(crate) const JUDGES_ASKS: u64 = 1 << 40;
 
-    /// L10: any node that runs answers at once how things are.
+    /// Requests the status of a running node, which must respond at once (L10).
     pub(crate) fn ask_status(&mut self, index: usize) {
         let node = &self.nodes[index];
         if node.old || !node.runs() {
@@ -23,15 +23,15 @@ impl World {
         self.judge_told(index, before);
     }
 
-    /// Checks that the node has answered. `before` is the count of answers before the question.
+    /// Checks that the node has responded. `before` is the count of responses before the request.
     pub(super) fn judge_told(&mut self, index: usize, before: u64) {
         if self.nodes[index].runs() && self.oracle.answered == before {
-            let what = format!("{} does not say how things are", self.nodes[index].name);
+            let what = format!("{} does not respond to a status request", self.nodes[index].name);
             self.oracle.break_rule(Invariant::L10, self.now, what);
         }
     }
 
-    /// An operator has asked.
+    /// Records an operator's command.
     pub(crate) fn note_ask(&mut self, index: usize, id: AskId, ask: &Ask) {
         self.note_move(index, id, ask);
         if matches!(ask, Ask::TakeoverNow | Ask::AcceptLoss) {
@@ -50,16 +50,16 @@ impl World {
         };
         let watch = &mut self.oracle.watches[index];
         watch.refused.retain(|group| !here.contains(group));
-        // What failed there before keeps no person from trying it.
+        // An operator may retry a group that has failed on this node.
         watch.failed.retain(|group, _| !here.contains(group));
         watch.asked.insert(id.0, here);
     }
 
-    /// A node answers.
+    /// Records a node's response to a command.
     pub(crate) fn judge_answer(&mut self, index: usize, id: AskId, answer: &Answer) {
         match answer {
             Answer::Status(_) => self.oracle.answered += 1,
-            Answer::Refused { why } => self.tell(|w| format!("{}: answers no: {why}", w.nodes[index].name)),
+            Answer::Refused { why } => self.tell(|w| format!("{}: refuses the command: {why}", w.nodes[index].name)),
             Answer::Done { .. } => {}
         }
         self.note_moved(index, id, answer);
@@ -73,24 +73,24 @@ impl World {
         }
     }
 
-    /// An operator has asked for the group there: where a stop of it failed on another node, and that is gone, he vouches that
-    /// nothing is left.
+    /// Has an operator requested the group on this node despite a failed stop on `other`? The operator then vouches
+    /// that nothing of it runs there.
     pub(crate) fn is_vouched_for(&mut self, index: usize, other: usize, group: usize) -> bool {
         let id = self.plan.groups()[group].id;
         let asked = self.oracle.watches[index].asked.values().any(|groups| groups.contains(&group));
         asked && self.oracle.vouches(index, other, id)
     }
 
-    /// A node says a wish that asks another one to give: somebody must have asked for it.
+    /// Checks that a node does not request a handover for a command that it refused.
     pub(super) fn judge_wish(&mut self, index: usize, group: usize, id: GroupId) {
         if self.oracle.watches[index].refused.contains(&group) {
-            let what = format!("{} asks for {id}, which it refused to the operator", self.nodes[index].name);
+            let what = format!("{} requests {id} although it refused the operator's command", self.nodes[index].name);
             self.oracle.break_rule(Invariant::S7, self.now, what);
         }
     }
 }
 
-/// Is a group meant by that word, `home` being whether its home is there?
+/// Does `which` select a group? `home` says whether this node is the group's home.
 pub(super) fn meant(which: Which, home: bool) -> bool {
     match which {
         Which::All => true,

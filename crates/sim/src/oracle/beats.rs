@@ -1,5 +1,5 @@
-//! Beats and what is heard: a node that runs speaks in time (L9), one that slept does not speak as if it had not (S6),
-//! and nothing is heard that nobody said (S13). Not here: what claims say (words.rs).
+//! Checks heartbeats: a running node sends them on time (L9), a node does not repeat outdated claims after a stall
+//! (S6), and no message is received that was never sent (S13).
 
 use super::{FAR, Invariant, MISSED_MAX};
 use crate::clock::MS;
@@ -7,11 +7,11 @@ use crate::run::nanos;
 use crate::world::World;
 use systole_core::{Body, ClaimState, Fitness, Message};
 
-/// Heart may be woken so late without having stalled.
+/// The longest wake-up delay that does not count as a stall.
 const LATE_NS: u64 = 100 * MS;
 
 impl World {
-    /// A node says its newest beat.
+    /// Checks a heartbeat that a node sends.
     pub(super) fn judge_beat(&mut self, index: usize, message: &Message) {
         let Body::Status { beat: Some(beat), .. } = &message.body else { return };
         let node = &self.nodes[index];
@@ -40,7 +40,7 @@ impl World {
             }
             let lapsed = self.oracle.watches[index].lapsed.contains(&group) && !node.resources[group].holds;
             if lapsed && claim.state == ClaimState::Running {
-                let what = format!("{} says that {} runs, after its right to it has run out", node.name, claim.group);
+                let what = format!("{} claims to run {} after its address has expired", node.name, claim.group);
                 self.oracle.break_rule(Invariant::S6, self.now, what);
             }
         }
@@ -48,18 +48,19 @@ impl World {
         self.judge_sleepers(index, beat);
     }
 
-    /// L9: whatever its agents do, a node that runs says a beat each keepalive, and a quarter of it later at most.
+    /// Checks L9: whatever its agents do, a running node sends a heartbeat every keepalive, at most a quarter of it
+    /// late.
     fn judge_rhythm(&mut self, index: usize, before: Option<u64>, own: u64) {
         let node = &self.nodes[index];
         let keepalive = nanos(node.settings.timing.keepalive());
         let Some(gap) = before.map(|before| own.saturating_sub(before)) else { return };
         if gap > keepalive + (keepalive / 4).max(LATE_NS + MS) {
-            let what = format!("{} says nothing for {} ms of its own running time", node.name, gap / MS);
+            let what = format!("{} sends no heartbeat for {} ms of its own running time", node.name, gap / MS);
             self.oracle.break_rule(Invariant::L9, self.now, what);
         }
     }
 
-    /// A node has heard a message under the name of another one.
+    /// Records a received message for its link, and checks S13.
     pub(crate) fn judge_hearing(&mut self, to: usize, from: usize, link: usize, message: &Message, arrived: u64) {
         let own = self.nodes[to].own_time(self.now);
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
@@ -70,37 +71,39 @@ impl World {
                 self.oracle.watches[to].barred.insert((from, claim.group), self.now);
             }
         }
-        // What begins a life is not believed at once, nor at its second message while there are words of the one before.
+        // A new incarnation is not trusted at its first message, nor at its second while the previous one's still
+        // arrive.
         let doubt = 2 * nanos(self.plan.timing().keepalive());
         let watch = &self.oracle.watches[to];
-        // Questions open no life.
+        // Requests do not establish an incarnation.
         let opened = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
         let heard_for = self.oracle.life_heard_for(to, from).filter(|_| opened);
         let speaks = matches!(message.body, Body::Status { .. });
         let near = watch.heard_before(from, number, if speaks { FAR } else { MISSED_MAX });
         let followed = near && heard_for.is_some_and(|span| span > doubt);
         let (newest, last) = watch.links.get(&(from, link)).copied().unwrap_or_default();
-        // A recording is no sign of life, nor is what others say in that name.
+        // Replays and messages of clones do not prove that the peer is alive.
         let fresh = self.oracle.is_fresh(from, number, arrived);
         let true_sign = fresh && !self.oracle.doubtful(from);
-        // What a slow line still brings of a life that is over is none either.
+        // Messages of an ended incarnation on a slow link do not prove it either.
         let over = watch.newest.get(&from).is_some_and(|(life, _)| generation < *life);
         let new = newest < number && !over;
         let sign = followed && true_sign && number > self.oracle.doubted[to][from] && new;
         let watch = &mut self.oracle.watches[to];
-        // A number that was forged far ahead makes none of the true ones after it old.
+        // A forged number far ahead must not make the genuine ones after it look old.
         if new || fresh && !over {
             watch.brought.insert((from, link), own);
         }
         watch.links.insert((from, link), (newest.max(number), if sign { own } else { last }));
-        // What waits for a beat makes none of the words after it believed.
+        // A message that waits for a heartbeat does not make its successors trusted.
         if speaks || near {
             watch.number(from, number);
         }
-        // A sender with the key, or the name, can say what it likes.
+        // An attacker with the key, or a clone, can send any number.
         let forged = number <= self.oracle.doubted[to][from] || self.oracle.doubtful(from);
         if !forged && self.oracle.never_said(from, number) {
-            let what = format!("{} hears of {} what it never said: {number:?}", self.nodes[to].name, message.from);
+            let what =
+                format!("{} receives a message that {} never sent: {number:?}", self.nodes[to].name, message.from);
             self.oracle.break_rule(Invariant::S13, self.now, what);
         }
     }

@@ -1,53 +1,55 @@
-//! The reach of clients (W3): no group leaves a node that is reached because neighbours say otherwise, and none stays on one
-//! that is not while another one is. Not here: who is reached (outside.rs).
+//! Checks W3: no group leaves a node that clients reach because of the neighbour probes, and none stays on an
+//! unreachable node while its peer is reachable.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
 use crate::network::Weather;
 use crate::run::nanos;
 use crate::world::World;
-use systole_core::{Event, Fitness, GroupId};
-
-/// The reasons of the core, in its sentences.
-const LEFT: &str = "no neighbour on its network answers";
-const ASKED: &str = "asked for by the operator, to ";
-const CUT_OFF: &str = "no neighbour on its network answers this node";
+use systole_core::{Event, Fitness, GroupCause, GroupId, StartCause, StopCause};
 
 impl World {
-    /// The medium of a group's address.
+    /// Returns the link that carries a group's address.
     fn link_of(&self, group: usize) -> Option<usize> {
         let interface = self.plan.groups().get(group)?.interfaces.first()?;
         self.links.iter().position(|(name, _)| *name.0 == **interface)
     }
 
-    /// Whichever way a group left a node that is cut off, it waits longer the next time.
+    /// Counts a move away from a node that was cut off. Such a move delays later ones.
     pub(super) fn note_cut_off(&mut self, event: &Event) {
-        if let Event::Group { why, .. } = event {
-            self.cut_off += u64::from(why.contains(LEFT));
+        let Event::Group { cause: Some(cause), .. } = event else { return };
+        if matches!(
+            cause,
+            GroupCause::Start(StartCause::PeerCutOff) | GroupCause::Stop { cause: StopCause::CutOff, .. }
+        ) {
+            self.cut_off += 1;
         }
     }
 
-    /// A node lets a group go because it is cut off, as it says.
-    pub(super) fn judge_cut_off(&mut self, index: usize, group: GroupId, why: &str) {
+    /// Checks that a node which stops a group because it is cut off really is cut off. Also records an operator's move
+    /// to an unreachable node.
+    pub(super) fn judge_cut_off(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
         let Some(place) = self.plan.groups().iter().position(|g| g.id == group) else { return };
         let Some(link) = self.link_of(place) else { return };
-        let sent = why.strip_prefix(ASKED).and_then(|to| self.nodes.iter().position(|node| node.name.as_str() == to));
-        if let Some(to) = sent.filter(|to| !self.is_reached(*to, link)) {
+        if cause == StopCause::Operator
+            && let Some(to) = to
+            && !self.is_reached(to, link)
+        {
             self.oracle.watches[to].sent.insert(place);
         }
-        if !why.contains(CUT_OFF) {
+        if cause != StopCause::CutOff {
             return;
         }
-        // What changed in this moment it cannot know yet, nor ask again where answers were lost.
+        // The node cannot know about a very recent change, and has had no time to repeat lost probes.
         let changed = self.oracle.ports_at.max(Some(self.weather_at).filter(|at| *at > 0));
         let lately = changed.is_some_and(|at| self.now - at < 2 * SECOND);
         if self.is_reached(index, link) && !lately && self.weather == Weather::default() {
-            let what = format!("{} lets go of {group} ({why}), and clients reach it", self.nodes[index].name);
+            let what = format!("{} stops {group} as cut off, but clients reach it", self.nodes[index].name);
             self.oracle.break_rule(Invariant::W3, self.now, what);
         }
     }
 
-    /// Is a group on a node that nobody reaches, while another one could take it that is reached?
+    /// Checks that no group stays on an unreachable node while a reachable node could run it.
     pub(crate) fn judge_clients(&mut self) {
         if self.nodes.len() != 2 || self.nodes.iter().all(|node| node.view.shut.iter().all(|causes| *causes == 0)) {
             return self.oracle.watches.iter_mut().for_each(|watch| watch.unreached.clear());
@@ -60,7 +62,7 @@ impl World {
                 if self.is_reached(index, link) {
                     self.oracle.watches[index].sent.remove(&group);
                 }
-                // An operator who sends it where nobody reaches it is not contradicted.
+                // A group may stay on an unreachable node if an operator moved it there.
                 let dark = holds
                     && !self.is_in_peace(index)
                     && !self.oracle.watches[index].sent.contains(&group)
@@ -73,26 +75,25 @@ impl World {
                 }
                 self.quiet = false;
                 let since = *self.oracle.watches[index].unreached.entry(group).or_insert(self.now);
-                // A missed beat, five rounds of questions, and the way to the other node and back.
+                // Allow for a missed heartbeat, five rounds of probes, and a round trip to the peer.
                 let timing = self.plan.timing();
                 let allowed = nanos(timing.deadtime()).max(3 * nanos(timing.keepalive()) + 6 * SECOND) + 2 * SECOND;
                 if self.now - since > allowed {
                     let ms = (self.now - since) / MS;
                     let name = &self.nodes[index].name;
-                    let what = format!("{name} keeps group {group} for {ms} ms where nobody reaches it");
+                    let what = format!("{name} keeps group {group} for {ms} ms although no client reaches it");
                     self.oracle.break_rule(Invariant::W3, self.now, what);
                 }
             }
         }
     }
 
-    /// Do both run and hear each other on another medium, with neighbours that answer, and may the other one take the group?
+    /// Can the two nodes compare their connectivity undisturbed over another link, and could `other` run the group?
     fn compare_in_peace(&self, index: usize, other: usize, group: usize) -> bool {
         let (holder, taker) = (&self.nodes[index], &self.nodes[other]);
         let settings = &taker.settings.groups[group];
-        let patience = nanos(self.plan.timing().keepalive()) * 3 / 2;
-        let hears =
-            |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|at| self.now - at < patience);
+        let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
+        let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|at| self.now - at < timeout);
         let claim = |beat: &std::sync::Arc<systole_core::Beat>| {
             let claim = beat.claims.iter().find(|claim| claim.group == settings.id);
             !beat.leaving && claim.is_some_and(|claim| claim.fitness == Fitness::Fit && !claim.state.is_held())
@@ -104,7 +105,7 @@ impl World {
                 && node.pulled.iter().all(|causes| *causes == 0)
                 && node.files.is_none()
         };
-        // A group that was moved for this lately is not moved again at once.
+        // After an earlier move for connectivity, the core delays the next one.
         let first = self.cut_off == 0 && self.drawn_off == 0;
         first
             && self.router_down == 0

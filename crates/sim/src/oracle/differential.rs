@@ -1,5 +1,5 @@
-//! S12 by comparison: a core to which an attacker repeats what it has heard already, and the same core without, must
-//! decide the same. Not here: recordings that were never delivered, which nobody can tell from news (M3).
+//! Checks S12 by comparison: a core must make the same decisions with and without a replay of frames that it has
+//! already received. Frames that were never delivered are excluded, because they look new.
 
 use super::{FAR, Invariant};
 use crate::brain::Brain;
@@ -14,10 +14,10 @@ const COMPARED_MAX: u32 = 2;
 const REPEATED: usize = 20;
 
 impl World {
-    /// An attacker is about to play frames to a node: what it has heard must change nothing.
+    /// Checks, before a replay attack, that frames which the node has already received change nothing.
     pub(crate) fn judge_repeats(&mut self, to: usize) {
         let node = &self.nodes[to];
-        // What is under another key than its own it does not hear.
+        // A node with a wrong key rejects the frames anyway.
         if !self.judged || self.oracle.compared >= COMPARED_MAX || !node.runs() || node.old || node.wrong_key > 0 {
             return;
         }
@@ -29,26 +29,27 @@ impl World {
         self.compare(to, &frames);
     }
 
-    /// Do these frames change what is decided?
+    /// Reports a violation if these frames change the core's decisions.
     pub(super) fn compare(&mut self, to: usize, frames: &[(usize, Message)]) {
         let span = self.plan.timing().deadtime() + 2 * self.plan.timing().keepalive();
         let without = self.decisions(to, &[], span);
         let with = self.decisions(to, frames, span);
-        // News of a later life of the node itself is true from any sender, however late.
+        // A node rightly raises its generation on any report of a higher one, however old.
         if with.raised {
             return;
         }
-        // A hurried beat may come before what would have come first.
+        // Compare claims and work separately, because an early heartbeat may change their relative order.
         let differs = [(with.words, without.words), (with.work, without.work)].into_iter().find(|(a, b)| a != b);
         if let Some((with, without)) = differs {
             let (with, without) = first_difference(&with, &without);
             let name = &self.nodes[to].name;
-            let what = format!("{name} hears {} old frames again, and then {with} instead of {without}", frames.len());
+            let what =
+                format!("{name} receives {} replayed frames, and outputs {with} instead of {without}", frames.len());
             self.oracle.break_rule(Invariant::S12, self.now, what);
         }
     }
 
-    /// Recorded datagrams that a node has heard in its present life, the newest last.
+    /// Returns recorded datagrams that the node's current incarnation has received, the newest last.
     fn heard_frames(&mut self, to: usize) -> Vec<(usize, Message)> {
         let mut frames = Vec::new();
         for recorded in self.recorded.clone() {
@@ -58,20 +59,21 @@ impl World {
             let Ok(message) = self.reader.read(&recorded.parcel, &self.keys, false) else { continue };
             let Some(number) = message.generation.zip(message.sequence) else { continue };
             let watch = &self.oracle.watches[to];
-            // A node that hears a life only through replays may have doubted each frame when it came, and differently on each
-            // link.
+            // If the node knows an incarnation only from replays, it may have distrusted each frame, and differently on
+            // each link.
             let truly = watch.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
             let lives = |heard: &super::Heard| heard.number.0 == number.0 && truly >= Some(heard.life_own);
             if !self.oracle.heard[to][recorded.from].as_ref().is_some_and(lives) {
                 continue;
             }
             let heard = watch.numbers.get(&recorded.from);
-            // Frames of former lives are answered: their sender may have lost its number. And what this link has never
-            // brought may be news about the link.
+            // Skip frames of earlier incarnations, which get a response in case the sender has lost its number. Also
+            // skip frames that this link has not delivered yet, which may show that it works.
             let newest = watch.links.get(&(recorded.from, recorded.link)).map(|(newest, _)| *newest);
-            // What was not believed when it came is news still; what was, its own beats have named since.
+            // A frame that was distrusted on arrival is still new. The node's own heartbeats acknowledge those that it
+            // trusted.
             let believed = watch.named.get(&recorded.from).copied();
-            // Nor is what a forged number, or one of the same life begun anew, seems to have overtaken on it.
+            // A frame is also still new if only a forged or reused number has overtaken it on the link.
             let near =
                 |newest: (Generation, Sequence)| believed.is_some_and(|b| newest.1.0 <= b.1.0.saturating_add(FAR));
             let newest = newest.filter(|newest| *newest > self.oracle.doubted[to][recorded.from] && near(*newest));
@@ -86,13 +88,13 @@ impl World {
         frames.split_off(frames.len().saturating_sub(REPEATED))
     }
 
-    /// What a copy of its core decides when it hears these, and nothing more for that time.
+    /// Returns the decisions of a clone of the core that receives these frames, and then nothing for `span`.
     fn decisions(&self, to: usize, frames: &[(usize, Message)], span: Duration) -> Decided {
         let node = &self.nodes[to];
         let Some(mut core) = node.core.clone() else { return Decided::default() };
         let mut now = node.clock.shows(self.now);
         let end = now + span;
-        // What it has said already is no decision.
+        // Claims that were already sent are not new decisions.
         let said = self.oracle.watches[to].beat.as_ref();
         let mut decided =
             Decided { claims: said.map_or_else(Vec::new, |beat| beat.claims.clone()), ..Decided::default() };
@@ -108,30 +110,30 @@ impl World {
     }
 }
 
-/// What a core wants, as text, leaving out what it may do with old frames.
+/// A core's outputs as text, without the permitted reactions to old frames.
 #[derive(Default)]
 struct Decided {
-    /// Claims, where they changed.
+    /// Each change of the claims.
     words: Vec<String>,
-    /// Jobs, events and answers, and when.
+    /// Jobs, events and responses, with their times.
     work: Vec<String>,
     claims: Vec<Claim>,
-    /// It learnt of a later life of its own.
+    /// The core has raised its generation.
     raised: bool,
 }
 
 impl Decided {
-    /// Takes all outputs; gives the moment at which the core wants to be woken.
+    /// Collects all outputs, and returns the core's next wake-up time.
     fn until_asleep(&mut self, core: &mut Brain, now: Moment) -> Moment {
         loop {
             match core.poll() {
                 Output::SleepUntil(at) => return at,
-                // Beats and answers to questions may come earlier or more often, but must not say anything else.
+                // Messages may be sent earlier or more often, but their claims must be the same.
                 Output::Say(Message { body: Body::Status { beat: Some(beat), .. }, .. })
                     if beat.claims != self.claims =>
                 {
                     self.claims = beat.claims.clone();
-                    self.words.push(format!("it says {:?}", self.claims));
+                    self.words.push(format!("the claims {:?}", self.claims));
                 }
                 Output::Say(_) | Output::Tell(Event::OldGeneration { .. }) => {}
                 Output::Tell(Event::GenerationRaised { .. }) => self.raised = true,

@@ -1,17 +1,16 @@
-//! Two nodes that hold one group (S2): for a moment, or although they hear each other.
-//! Not here: who holds what (passing.rs).
+//! Checks S2: a split brain ends as soon as the two nodes receive each other's heartbeats.
 
 use super::{Invariant, Oracle};
 use crate::run::nanos;
 
-/// Two holders that hear each other become one within this time, the stop not counted.
+/// The time within which one of two connected holders must begin to stop.
 const ONE_AGAIN_NS: u64 = 500_000_000;
 
-/// A node that holds a group, in truth.
+/// A node that actually holds a group.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Holder {
     pub(crate) node: usize,
-    /// It cannot let go just now, or is doing so.
+    /// The node is releasing the group, or is currently unable to.
     pub(crate) excused: bool,
 }
 
@@ -23,13 +22,13 @@ pub(super) struct Doubled {
 }
 
 impl Oracle {
-    /// Of two machines under one name neither can be told from the other, nor be believed.
+    /// Was a clone of the node active recently? Peers can then trust neither of the two.
     pub(super) fn is_cloned(&self, node: usize, now: u64) -> bool {
         let dead = nanos(self.timing.deadtime());
         self.cloned_at[node].is_some_and(|at| now - at <= 2 * dead)
     }
 
-    /// Two nodes hold a group at this moment; `apart`: they may be unable to hear each other.
+    /// Records that two nodes hold a group. `apart` means that they may be unable to communicate.
     pub(crate) fn doubled(&mut self, group: usize, one: &Holder, other: &Holder, apart: bool, now: u64) {
         let nodes = (one.node, other.node);
         let fresh = Doubled { nodes, since: now, met: None };
@@ -38,7 +37,7 @@ impl Oracle {
         if apart || one.excused || other.excused || cloned(nodes.0) || cloned(nodes.1) {
             doubled = fresh;
         }
-        // A life that began unheard is believed when the one before has been silent for longer than a beat or two.
+        // A new incarnation is trusted only after the previous one has been silent for two keepalives.
         let doubt = 2 * nanos(self.timing.keepalive());
         let believed = |to: usize, from: usize| self.life_heard_for(to, from).is_some_and(|span| span > doubt);
         let heard = |to: usize, from: usize| {
@@ -47,14 +46,15 @@ impl Oracle {
         if heard(nodes.0, nodes.1) && heard(nodes.1, nodes.0) {
             let met = *doubled.met.get_or_insert(now);
             if now - met > ONE_AGAIN_NS {
-                let what = format!("group {group} is held twice, although both holders hear each other");
+                let what =
+                    format!("group {group} stays in split brain although both nodes receive each other's heartbeats");
                 self.break_rule(Invariant::S2, now, what);
             }
         }
         self.doubled[group] = Some(doubled);
     }
 
-    /// At most one node holds a group at this moment.
+    /// Records that at most one node holds a group.
     pub(crate) fn single(&mut self, group: usize) {
         self.doubled[group] = None;
     }

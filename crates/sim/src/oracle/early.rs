@@ -1,5 +1,5 @@
-//! S5 before deadtime: the least silence after which a node may take another one for dead, by the core's rule written
-//! anew and from the truth. Not here: what is taken although a machine answers (asking.rs).
+//! Checks S5 for fast failure detection. The shortest silence after which a peer may be declared dead is computed
+//! independently of the core, from the actual state.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -8,9 +8,9 @@ use crate::run::nanos;
 use crate::world::World;
 use systole_core::{FastDead, Input, Observed, Pulse};
 
-/// The floor of `auto`; none of the times drawn has beats for the lower one.
+/// The lower bound of `fastdead auto`. No generated keepalive is short enough for the core's smaller bound.
 const FLOOR_NS: u64 = 800 * MS;
-/// The answer to the first question gets so long to come.
+/// The timeout for the response to the first request.
 const ANSWER_NS: u64 = 500 * MS;
 /// How long a machine is probed after its cable went dead. Its last message may come 5 ms after
 /// that.
@@ -18,7 +18,7 @@ const EXAMINED_NS: u64 = 195 * MS;
 const DAY_S: u64 = 24 * 3600;
 
 impl World {
-    /// Hands tells what a week says, as it does at each start.
+    /// Reports the past week's heartbeat gaps to the core, as the hands process does at each start.
     pub(crate) fn tell_gaps(&mut self, index: usize) {
         let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].old) else { return };
         self.oracle.watches[index].known_gap_ms = Some(worst_ms);
@@ -29,61 +29,68 @@ impl World {
         }
     }
 
-    /// In nanoseconds of the node's own running time.
+    /// Returns the shortest silence after which `other` may be declared dead, in nanoseconds of the node's own running
+    /// time.
     pub(crate) fn least_silence(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
+        if timing.fastdead() == FastDead::Off || !self.plan.judges_silence() {
+            return self.least_by_week(index, other);
+        }
         let pulses = self.oracle.watches[index].pulses_since(other, self.oracle.last_heard_own(index, other));
-        let pair = timing.fastdead() != FastDead::Off && self.plan.judges_silence();
-        let by_machine = pulses.filter(|_| pair).filter_map(|pulse| match pulse {
+        let by_machine = pulses.filter_map(|pulse| match pulse {
             Pulse::None { witnessed: true } | Pulse::ArpOnly => Some(EXAMINED_NS),
             Pulse::None { witnessed: false } => Some(3 * keepalive),
-            // The kernel has taken its addresses away.
+            // The host is up, so its addresses must have expired first.
             Pulse::Beats => timing.address_lifetime_s().map(|seconds| u64::from(seconds) * SECOND),
             Pulse::Unknown => None,
         });
         let by_machine = by_machine.min();
         let refused = self.oracle.watches[index].unreachable.get(&other);
         let refused = refused.filter(|at| self.oracle.last_heard_own(index, other).is_none_or(|heard| **at >= heard));
-        let by_port = refused.filter(|_| pair && timing.fastdead() == FastDead::Auto);
-        let by_port = by_port.map(|_| (keepalive + keepalive / 4 + 105 * MS).min(dead));
+        let is_port_closed = refused.is_some() && timing.fastdead() == FastDead::Auto;
+        let by_port = is_port_closed.then(|| (keepalive + keepalive / 4 + 105 * MS).min(dead));
         [by_machine, by_port].into_iter().flatten().fold(self.least_by_week(index, other), u64::min)
     }
 
-    /// By what a week says of its silences; a dead time where it says nothing.
+    /// Returns the shortest silence that the past week's gaps allow, or deadtime without such a history.
     fn least_by_week(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
-        let known = self.oracle.watches[index].known_gap_ms.filter(|_| timing.fastdead() == FastDead::Auto);
-        let Some(worst) = known.filter(|_| self.nodes.len() == 2) else { return dead };
+        if timing.fastdead() != FastDead::Auto || self.nodes.len() != 2 {
+            return dead;
+        }
+        let Some(worst) = self.oracle.watches[index].known_gap_ms else { return dead };
         let asked = keepalive + keepalive / 4 + 5 * MS + ANSWER_NS;
         let twice = keepalive + 2 * (worst * MS).saturating_sub(keepalive);
         let least = FLOOR_NS.max(asked).max(twice).min(dead);
-        // Two networks may hang on one switch: then somebody else has to answer.
+        // Two networks may share one switch, so a ping node must have answered too.
         let witnessed = self.pinged_within(index, dead) && self.had_two_links(index, other);
         if self.had_two_media(index, other) || witnessed { least } else { dead }
     }
 
-    /// S5: what is called dead before its dead time has no address that answers.
+    /// Checks S5: a peer is declared dead before deadtime only if its service addresses do not answer.
     pub(super) fn judge_early(&mut self, index: usize, other: usize, silence: u64) {
         let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
         let early = silence < nanos(node.settings.timing.deadtime()) / 100 * 99;
-        let words = Some(&self.oracle.words[index]).filter(|_| self.oracle.goes_by(index, other));
+        let words = self.oracle.goes_by(index, other).then(|| &self.oracle.words[index]);
         let held =
             |id| words.is_some_and(|words| words.last_said(other, id).is_some_and(|claim| claim.state.is_held()));
         let mut groups = self.plan.groups().iter().enumerate().filter(|(_, g)| held(g.id));
-        // Of three nodes each asks only for what it would take.
+        // With three nodes, each probes only the groups that it would take over.
         let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| watch.silent_wire.contains(&group));
         let answers = groups.find(|(group, _)| !enough && !watch.silent_wire.contains(group));
         if let (true, Some((_, group))) = (early, answers) {
             let other = &self.nodes[other].name;
-            let what =
-                format!("{} takes {other} for dead early, and the wire is not silent for {}", node.name, group.id);
+            let what = format!(
+                "{} declares {other} dead before deadtime without an unanswered ARP probe for {}",
+                node.name, group.id
+            );
             self.oracle.break_rule(Invariant::S5, self.now, what);
         }
     }
 
-    /// A LAN and a serial line had both brought something when the last sign of it came.
+    /// Were both a LAN and a serial link working when the peer's last message arrived?
     fn had_two_media(&self, index: usize, other: usize) -> bool {
         let brought = &self.oracle.watches[index].brought;
         let newest = |lan: bool| {
@@ -93,7 +100,7 @@ impl World {
         newest(true).zip(newest(false)).is_some_and(|(lan, line)| lan.abs_diff(line) <= self.together())
     }
 
-    /// Two networks had.
+    /// Were two links working when the peer's last message arrived?
     fn had_two_links(&self, index: usize, other: usize) -> bool {
         let brought = &self.oracle.watches[index].brought;
         let mut newest: Vec<u64> =
@@ -102,7 +109,7 @@ impl World {
         matches!(newest[..], [.., second, last] if last - second <= self.together())
     }
 
-    /// What came within that span came with the same beats.
+    /// Returns the window within which deliveries on different links count as simultaneous.
     fn together(&self) -> u64 {
         3 * nanos(self.plan.timing().keepalive()) + SECOND
     }

@@ -1,6 +1,5 @@
-//! What a whole cluster must still be able to do when it has gone through everything: hand over (L7), take a node back
-//! (L4) and its groups home (S10), and survive the loss of nodes for good (L1, L3), recordings of them or not (S12).
-//! Not here: how it becomes whole (run.rs).
+//! The final checks on a repaired cluster: it hands over at a shutdown (L7), lets the node rejoin (L4), fails back
+//! (S10), and survives the permanent loss of nodes (L1, L3), even if their frames are replayed (S12).
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -12,15 +11,15 @@ use crate::script::Trouble;
 use crate::world::World;
 use systole_core::{Ask, Failback, GroupSettings};
 
-/// Longest work of a good agent.
+/// The longest duration of a healthy agent.
 const AGENT_NS: u64 = 400 * MS;
 const SLACK_NS: u64 = 100 * MS;
-/// The longest round of questions to the wire.
+/// The longest round of ARP probes.
 const ROUND_NS: u64 = 600 * MS;
-/// A new hands looks before it is there.
+/// The longest initial inspection by a new hands process.
 const LOOK_NS: u64 = 300 * MS;
 
-/// How long a frame may take here, with those that wait before it on a slow line.
+/// Returns the longest transit time of a frame, including queueing on a serial link.
 fn transit(world: &World) -> u64 {
     let lan = world.links.iter().any(|(_, medium)| *medium == Medium::Lan);
     if lan { 10 * MS } else { SECOND }
@@ -31,13 +30,13 @@ pub(super) fn failover_time(world: &World) -> u64 {
     nanos(world.plan.timing().deadtime()) / 50 * 51 + AGENT_NS + SLACK_NS + transit(world)
 }
 
-/// A node leaves in good order and comes back.
+/// Shuts a random node down cleanly, and checks the handover and its return.
 pub(crate) fn hand_over(world: &mut World) -> Result<(), Violation> {
     let node = world.random.index(world.nodes.len());
     leave(world, node)
 }
 
-/// This one does.
+/// Shuts this node down cleanly, and checks the handover and its return.
 pub(super) fn leave(world: &mut World, node: usize) -> Result<(), Violation> {
     step_down(world, node)?;
     let life = world.nodes[node].life;
@@ -45,21 +44,25 @@ pub(super) fn leave(world: &mut World, node: usize) -> Result<(), Violation> {
     world.run(2 * AGENT_NS + SLACK_NS + 2 * transit(world))?;
     served(world, Invariant::L7)?;
     if world.nodes[node].life == life && world.nodes[node].resources.iter().any(|r| r.holds) {
-        world.oracle.break_rule(Invariant::L7, world.now, format!("{} leaves and still holds", world.nodes[node].name));
+        world.oracle.break_rule(
+            Invariant::L7,
+            world.now,
+            format!("{} is shutting down and still holds a group", world.nodes[node].name),
+        );
     }
     for _ in 0..400 {
-        // Leaving and booting are a life each.
+        // The counter rises once for the shutdown and once for the boot.
         if world.nodes[node].life > life + 1 {
             return come_back(world, node);
         }
         world.run(100 * MS)?;
     }
-    let what = format!("{} was to leave, and has not left", world.nodes[node].name);
+    let what = format!("{} has not finished its shutdown", world.nodes[node].name);
     world.oracle.break_rule(Invariant::L7, world.now, what);
     world.look()
 }
 
-/// Where it leads an application another node does so from now on: without its leader a group that follows it would run nowhere.
+/// Moves the applications' leaders off the node, because a group that follows one could not run elsewhere.
 fn step_down(world: &mut World, node: usize) -> Result<(), Violation> {
     let led: Vec<usize> = world.following().into_iter().filter(|group| world.leads(node, *group)).collect();
     for group in &led {
@@ -68,7 +71,7 @@ fn step_down(world: &mut World, node: usize) -> Result<(), Violation> {
     if led.is_empty() { Ok(()) } else { world.run(2 * PERIOD + 2 * AGENT_NS + SECOND) }
 }
 
-/// It has just been booted again; all the others were there all the time.
+/// Checks the rejoin and failback of a node that has just booted while all its peers stayed up.
 fn come_back(world: &mut World, node: usize) -> Result<(), Violation> {
     let before = (world.starts, world.stops);
     let keepalive = nanos(world.plan.timing().keepalive());
@@ -79,23 +82,23 @@ fn come_back(world: &mut World, node: usize) -> Result<(), Violation> {
     world.run(dead / 50 * 51 + 3 * keepalive + 2 * AGENT_NS + SECOND)?;
     let settings = &world.nodes[node].settings;
     let alike = world.nodes.iter().all(|n| n.settings.digest == settings.digest);
-    // What was moved for ping nodes lately goes home after a pause that grew with each move (the core's tests measure it).
+    // After a move because of connectivity, failback has a growing delay, which the core's tests measure.
     if !alike || world.drawn_off + world.cut_off > 0 {
         return world.look();
     }
     let on = settings.failback != Failback::Off;
-    // Where a leader is followed, or warm services start only where the address is, no home is ready for the group.
+    // A group does not fail back if it follows a leader, or if its warm service needs the address to start.
     let ready = |group: &GroupSettings| !(group.follows || world.plan.bound && group.warm);
     let home = |group: &usize| settings.groups[*group].home() == Some(&settings.me) && ready(&settings.groups[*group]);
-    let owed: Vec<usize> = (0..world.plan.groups().len()).filter(home).filter(|_| on).collect();
+    let owed: Vec<usize> = (0..world.plan.groups().len()).filter(|group| on && home(group)).collect();
     let holds = |group: &usize| world.nodes[node].resources[*group].holds;
     let back = owed.iter().filter(|group| holds(group)).count();
     let moved = (world.starts - before.0, world.stops - before.1);
-    // Those that were elsewhere when it left came back to it, or stay where they are.
+    // Each group that is due fails back exactly once, and no other group moves.
     let all = owed.len() as u64;
     if back != owed.len() || moved != (all, all) {
         let what = format!(
-            "{} came back: {back} of {all} groups went home, with {} starts and {} stops",
+            "{} returned: {back} of {all} groups failed back, with {} starts and {} stops",
             world.nodes[node].name, moved.0, moved.1
         );
         world.oracle.break_rule(Invariant::S10, world.now, what);
@@ -103,7 +106,8 @@ fn come_back(world: &mut World, node: usize) -> Result<(), Violation> {
     served(world, Invariant::S10)
 }
 
-/// L1: of two or three nodes one loses power for good; the other serves everything in time, whatever is played to it.
+/// Checks L1: one of two or three nodes loses power for good, and the rest run all groups in time, even if its frames
+/// are replayed.
 pub(crate) fn lose_one(world: &mut World) -> Result<(), Violation> {
     let (node, keepalive) = (world.random.index(world.nodes.len()), nanos(world.plan.timing().keepalive()));
     let attacked = world.random.chance(500);
@@ -111,10 +115,10 @@ pub(crate) fn lose_one(world: &mut World) -> Result<(), Violation> {
     world.run(4 * keepalive)?;
     world.power_cut(node, None);
     let end = world.now + failover_time(world);
-    // Two survivors whose files differ both ask the wire, until one has given way.
-    let rivals =
+    // Two survivors with different configurations both send ARP probes until one of them yields.
+    let contested =
         world.nodes.len() > 2 && world.nodes.iter().any(|n| n.settings.digest != world.nodes[0].settings.digest);
-    let end = end + world.led_late() + if rivals { 3 * ROUND_NS } else { 0 };
+    let end = end + world.led_late() + if contested { 3 * ROUND_NS } else { 0 };
     while attacked && world.now + keepalive < end {
         world.run(keepalive)?;
         for recorded in world.recorded.clone().into_iter().filter(|r| r.from == node) {
@@ -127,8 +131,8 @@ pub(crate) fn lose_one(world: &mut World) -> Result<(), Violation> {
     served(world, if attacked { Invariant::S12 } else { Invariant::L1 })
 }
 
-/// L3: of more than three nodes some are lost for good, each in its own way. Nobody may take what they had, for silence is
-/// no proof among many; the others are of one mind and keep what they have.
+/// Checks L3: some of more than three nodes are lost for good. There is no automatic failover at this size, so the rest
+/// must agree on the membership and keep exactly the groups that they have.
 pub(crate) fn lose_some(world: &mut World) -> Result<(), Violation> {
     let count = world.nodes.len();
     let lost: Vec<usize> = (1..count).filter(|_| world.random.chance(400)).collect();
@@ -148,7 +152,7 @@ pub(crate) fn lose_some(world: &mut World) -> Result<(), Violation> {
     let (before, home) = (held(world), world.homecomings);
     world.run(2 * nanos(world.plan.timing().deadtime()) + 5 * SECOND)?;
     world.demand_one_view(&rest, Invariant::L3);
-    // What was moved for ping nodes may go home at any moment.
+    // A group that moved because of ping nodes may fail back at any moment.
     if held(world) != before && world.homecomings == home {
         let what = format!("{before:?} became {:?} when nodes {lost:?} were lost", held(world));
         world.oracle.break_rule(Invariant::L3, world.now, what);

@@ -1,5 +1,5 @@
-//! Dead, and called fine (L14): what a node says of its groups is held against what runs there. For as long as noticing takes a
-//! dead service may be called well; then its node says that it is not. Not here: what is done about it (services.rs).
+//! Checks L14: a node reports a dead service as healthy for no longer than detection takes. See services.rs for the
+//! reaction to the failure.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -7,16 +7,20 @@ use crate::world::World;
 use systole_core::status::GroupStatus;
 use systole_core::{Answer, Ask, AskId, Claim, ClaimState, Condition, Fitness, Input, Output, Status, Warmth};
 
-/// A page is asked for every ten seconds, and two answers in a row may take five each. A process that ends is noticed at once.
+/// The longest detection time: an HTTP health check runs every ten seconds, and must time out twice at five seconds
+/// each.
 const NOTICED_NS: u64 = 21 * SECOND;
-/// Between two questions about what stays dead.
+/// The interval between status requests while a service stays dead.
 const AGAIN_NS: u64 = SECOND;
 
 impl World {
-    /// What each node would answer to `systole status`. Nothing changes by the question.
+    /// Returns a node's status. A clone of the core is asked, so that nothing changes.
     pub(crate) fn status_of(&self, index: usize) -> Option<Status> {
         let node = &self.nodes[index];
-        let mut core = node.core.clone().filter(|_| !node.old)?;
+        if node.old {
+            return None;
+        }
+        let mut core = node.core.clone()?;
         core.handle(node.clock.shows(self.now), Input::Asked { id: AskId(u64::MAX), ask: Ask::Status });
         loop {
             match core.poll() {
@@ -27,7 +31,7 @@ impl World {
         }
     }
 
-    /// Asks who may call a dead service well, and has had the time to notice.
+    /// Checks the status of each node that has had enough time to detect its dead service.
     pub(crate) fn judge_called_fine(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
             let (watch, id) = (&self.oracle.watches[index], self.nodes[index].settings.groups[group].id);
@@ -48,18 +52,19 @@ impl World {
                 .is_some_and(|group| is_called_fine(&group))
             {
                 let (name, ms) = (&self.nodes[index].name, (self.now - since) / MS);
-                let what = format!("{name} calls group {group} well, which has been dead there for {ms} ms");
+                let what =
+                    format!("{name} reports group {group} as healthy, but its service has been dead for {ms} ms");
                 self.oracle.break_rule(Invariant::L14, self.now, what);
             }
         }
     }
 
-    /// Does a node say that a group runs there, or could, while its service is dead and hands could see that?
+    /// Does the node claim that the group runs or is ready, while its service is detectably dead?
     fn is_dead_all_the_same(&self, index: usize, group: usize, said: &Claim) -> bool {
         let (node, resource) = (&self.nodes[index], &self.nodes[index].resources[group]);
         let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.old;
-        // If the agent lied at the start, hands reports the service as not watched. What somebody takes away by hand it does
-        // not see here.
+        // Two cases are exempt: after a faked start the service is reported as unmonitored, and the simulated daemon
+        // does not detect a manual stop.
         let dead = match said.state {
             ClaimState::Running => resource.found != Condition::Running || resource.down.is_some(),
             ClaimState::Idle | ClaimState::Want => {
@@ -71,7 +76,7 @@ impl World {
     }
 }
 
-/// Nobody who reads this would go and look.
+/// Would this status give an operator no reason to investigate?
 fn is_called_fine(group: &GroupStatus) -> bool {
     let ready = group.warm.as_ref().is_some_and(|warm| warm.here == Warmth::Warm) && group.fitness == Fitness::Fit;
     group.left_failed.is_none() && (group.here == ClaimState::Running || ready)

@@ -1,35 +1,38 @@
-//! A node gives a group only to a peer that could take it when last heard. A node without a cable keeps a group that
-//! no other node could serve (L12). Not here: homes (words.rs), the place of wishes (oracle.rs).
+//! Checks L12: a node hands a group over only to a peer that last reported that it can run it. A node without carrier
+//! keeps a group that no other node can run.
 
 use super::Invariant;
 use crate::run::nanos;
 use crate::world::World;
-use systole_core::{ClaimState, Fitness, GroupId};
-
-/// The reason of the core, by the beginning of its sentence.
-const NO_CARRIER: &str = "no carrier on the interface of its address";
+use systole_core::{ClaimState, Fitness, GroupId, StopCause};
 
 impl World {
-    /// A node lets go of what it has, and says why and for whom. (Of two holders one gives way, whatever the other can.)
-    pub(super) fn judge_gift(&mut self, index: usize, group: GroupId, why: &str) {
-        let named = why.rsplit_once(", to ").and_then(|(_, to)| self.nodes.iter().position(|n| n.name.as_str() == to));
-        let others: Vec<usize> = match named {
+    /// Checks the target of a handover. Not called after a split brain, whose loser must stop in any case.
+    pub(super) fn judge_gift(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
+        // The node has lost its right to the group, and must stop whatever its peer can do.
+        if matches!(
+            cause,
+            StopCause::NoQuorum | StopCause::StaleReplica | StopCause::FailoverCancelled | StopCause::Interrupted
+        ) {
+            return;
+        }
+        let others: Vec<usize> = match to {
             Some(other) => vec![other],
-            None if why.starts_with(NO_CARRIER) => (0..self.nodes.len()).filter(|other| *other != index).collect(),
+            None if cause == StopCause::NoCarrier => (0..self.nodes.len()).filter(|other| *other != index).collect(),
             None => return,
         };
-        // Of whom nothing is known that counts anything may be true.
+        // A peer without a trusted heartbeat gets the benefit of the doubt.
         if others.iter().all(|other| self.could_take(index, *other, group) == Some(false)) {
             let name = &self.nodes[index].name;
             let what =
-                format!("{name} lets go of {group} ({why}), and whom that is for said last that it cannot take it");
+                format!("{name} hands {group} over ({cause:?}) to a peer that last reported that it cannot run it");
             self.oracle.break_rule(Invariant::L12, self.now, what);
         }
     }
 
-    /// By its last word; nothing where that need not be believed.
+    /// Can `other` run the group, according to its last heartbeat? `None` if the node need not trust that heartbeat.
     pub(super) fn could_take(&self, index: usize, other: usize, group: GroupId) -> Option<bool> {
-        // A life that has only begun to speak is not believed at once.
+        // A new incarnation is not trusted at once.
         let doubt = 2 * nanos(self.plan.timing().keepalive());
         let known = self.oracle.life_heard_for(index, other).is_some_and(|span| span > doubt);
         if self.nodes[other].old || self.oracle.doubtful(other) || !known {

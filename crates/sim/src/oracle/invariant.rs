@@ -1,91 +1,93 @@
-//! The rules of the judge by name, and one that was broken. Not here: judging (oracle.rs).
+//! The invariants that the oracle checks, and the record of a violation.
 
 use std::fmt;
 
-/// The rules, by their names in the list of invariants.
+/// An invariant, by its name in this crate's README.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Invariant {
-    /// One owner, except in faults that no timing can tell from death.
+    /// A group has at most one active node, except under faults that are indistinguishable from a dead node.
     S1,
-    /// Two owners end as soon as they hear each other.
+    /// A split brain ends as soon as the nodes receive each other's heartbeats.
     S2,
-    /// Of two owners the one with the later epoch stays, and all see it so.
+    /// The node with the higher epoch wins a split brain, and all nodes agree on that.
     S3,
-    /// No takeover from a live, heard peer.
+    /// No group is taken from a live peer whose heartbeats arrive.
     S4,
-    /// No verdict before a full dead time of own running time.
+    /// No peer is declared dead before its timeout has passed in the observer's own running time.
     S5,
     /// Planned moves stop before they start.
     S7,
-    /// Nobody takes what a failed stop left behind.
+    /// No node takes over a group that failed to stop on a peer.
     S9,
-    /// After a stall a node repeats no earlier claim until it has looked again.
+    /// After a stall, a node repeats no earlier claim until it has inspected the group again.
     S6,
-    /// Nothing is started after it failed, nor on what did not stop.
+    /// A failed start is not retried too soon, and a group is not started after a failed stop.
     S8,
-    /// Groups go home only when and where that is wanted.
+    /// Groups fail back only when that is configured and due.
     S10,
-    /// Generations and numbers only grow.
+    /// Generations and sequence numbers only grow.
     S11,
-    /// Nothing is acted on twice, and nothing that was overtaken.
+    /// Duplicate and outdated messages have no effect.
     S12,
-    /// Nothing is heard that nobody said.
+    /// No message is received that was never sent.
     S13,
-    /// When nothing is wrong any more, all hear each other.
+    /// After all faults are repaired, all nodes receive each other's heartbeats.
     S14,
-    /// A dead owner is replaced in time.
+    /// Failover from a dead node completes in time.
     L1,
     /// Without further faults every group runs exactly once.
     L2,
     /// The remaining nodes agree, whatever has become of the others.
     L3,
-    /// A node that comes back is one of them at once.
+    /// A returning node rejoins at once.
     L4,
     /// A node announces only addresses that it holds. It announces again what it took from a peer
     /// that was only stalled.
     L5,
     /// A node that shuts down cleanly hands over at once.
     L7,
-    /// Quiet stays quiet.
+    /// Nothing moves in a healthy cluster.
     L8,
-    /// Beats come in time, whatever agents do.
+    /// Heartbeats are sent on time, whatever agents do.
     L9,
     /// The operator is answered at once.
     L10,
-    /// A service that failed is seen to at once.
+    /// A failed service is restarted, moved or stopped at once.
     L11,
-    /// Nothing is given to who cannot take it.
+    /// A group is handed over only to a node that can run it.
     L12,
-    /// What a living machine could run is not down for long, whatever failed there before.
+    /// A group that a live node could run is not down for long, whatever failed there before.
     L13,
-    /// What is dead is called fine for no longer than noticing takes.
+    /// A dead service is reported as healthy for no longer than detection takes.
     L14,
     /// Fast failure detection makes the outage of a pause, a blocked port or a rate limit at most half a second longer.
     L15,
-    /// Silence is a ground only under the rule of a pair, or once the holder has let go by its lease.
+    /// Silence justifies a takeover only under the two-node rule, or after the active node's lease has ended.
     V1,
-    /// No node follows the rule of a pair while another follows the majority, and a third voice that works comes to count.
+    /// No node uses the two-node rule while another uses the majority rule, and a working third voter is eventually
+    /// counted.
     V2,
-    /// A holder that another voice can answer keeps its lease.
+    /// An active node that can reach another voter keeps its lease.
     V3,
     /// A pair whose nodes have reported a healthy quorum for the lifetime of its evidence survives the loss of either node.
     V4,
-    /// Nobody takes what its own warm service could not serve, nor leaves that behind.
+    /// A node whose warm service is dead takes no group from a peer, and a clean shutdown stops all warm services.
     W1,
-    /// A group moves for ping nodes only where its holder really lacks one that the other node has.
+    /// A group moves because of ping nodes only if its target reaches one that the active node does not.
     W2,
-    /// A group leaves a node that clients reach for no silence of a switch, and stays on none that they do not.
+    /// Neighbour probes move no group off a node that clients reach, and no group stays on a node that they do not.
     W3,
-    /// A group that follows a leader is started where that is, and goes with it.
+    /// A group that follows a leader starts on the leader's node, and moves with it.
     W4,
-    /// Who confirms a write has all writes that were ever confirmed. What a person has overridden is set aside.
+    /// A primary that commits has all earlier committed writes. Writes that an operator has overridden are kept in a
+    /// backup.
     D1,
-    /// Nothing is started while it runs on a machine that has a fence.
+    /// No group is started while it runs on a node that has a fence device.
     D2,
 }
 
 impl Invariant {
-    /// It says when and where a group should run, without knowing that it may have to wait for a right or a fence.
+    /// Does the invariant demand a placement without allowing for a wait for a write grant or a fence?
     pub(super) fn ignores_data(self) -> bool {
         use Invariant::{L1, L7, L12, L13, S8, S10, W2, W3, W4};
         matches!(self, L1 | L7 | L12 | L13 | S8 | S10 | W2 | W3 | W4)
@@ -96,13 +98,14 @@ impl Invariant {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub invariant: Invariant,
-    /// When, in nanoseconds of the world.
+    /// The world time in nanoseconds.
     pub at: u64,
     pub what: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // `cargo xtask mutants` parses this line in the simulator's output.
         write!(f, "{:?} broken at {:.3} s: {}", self.invariant, self.at as f64 / 1e9, self.what)
     }
 }

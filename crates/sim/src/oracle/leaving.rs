@@ -1,16 +1,15 @@
-//! A node that was told to leave is gone as soon as nothing is left to be stopped, and leaves nothing behind
-//! (L7, S7).
-//! Not here: what becomes of its groups (endings.rs).
+//! Checks clean shutdowns: the daemon exits as soon as everything is stopped (L7), and leaves nothing running (S7).
 
 use super::Invariant;
 use crate::clock::SECOND;
 use crate::world::World;
 
-/// A goodbye to a Heartbeat is repeated for up to four seconds.
+/// The longest idle time in a shutdown. It includes up to four seconds of repeating the shutdown message to a legacy
+/// peer.
 const LONGEST_NS: u64 = 10 * SECOND;
 
 impl World {
-    /// Looks at all that say that they leave.
+    /// Checks every node that has announced its shutdown.
     pub(crate) fn judge_leaving(&mut self) {
         for index in 0..self.nodes.len() {
             let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
@@ -23,13 +22,14 @@ impl World {
             self.quiet = false;
             let since = *self.oracle.watches[index].leaves_since.get_or_insert(self.now);
             if self.now > since + LONGEST_NS {
-                let what = format!("{} was to leave, has nothing to do, and has not left", self.nodes[index].name);
+                let what =
+                    format!("{} is shutting down and has no job left, but does not exit", self.nodes[index].name);
                 self.oracle.break_rule(Invariant::L7, self.now, what);
             }
         }
     }
 
-    /// S7: a node that ends in good order holds nothing but what could not be stopped.
+    /// Checks S7: after a clean shutdown, a node holds only groups that failed to stop.
     pub(crate) fn judge_exit(&mut self, index: usize) {
         let node = &self.nodes[index];
         if node.old || !node.hands_up {
@@ -40,7 +40,7 @@ impl World {
         let watch = &self.oracle.watches[index];
         let left = (0..node.resources.len()).find(|g| node.resources[*g].holds && !watch.stuck.contains_key(g));
         if let Some(group) = left {
-            let what = format!("{} ends, and holds group {group}", node.name);
+            let what = format!("{} exits while it holds group {group}", node.name);
             self.oracle.break_rule(Invariant::S7, self.now, what);
         }
     }

@@ -1,5 +1,5 @@
-//! Groups that follow a leader (W4): none is started where its node was not told that it leads, none stays where another node
-//! leads, and an unclear answer moves nothing. Not here: who leads (leaders.rs).
+//! Checks W4: a group that follows a leader starts only on a node that was reported as the leader, and leaves when
+//! another node leads. An unclear leader check moves nothing.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -7,11 +7,8 @@ use crate::run::nanos;
 use crate::world::World;
 use systole_core::{GroupId, Input, Lead};
 
-/// The reason of the core, by the beginning of its sentence.
-const FOLLOWS: &str = "it follows its leader";
-
 impl World {
-    /// A core is told something.
+    /// Records the leader checks among a core's inputs.
     pub(super) fn note_lead(&mut self, index: usize, input: &Input) {
         let led = &mut self.oracle.watches[index].led;
         match input {
@@ -21,41 +18,39 @@ impl World {
         }
     }
 
-    /// What it was told last of that group.
+    /// Returns the last result of the leader check that the node's core received.
     pub(super) fn told_lead(&self, index: usize, group: usize) -> Lead {
         let id = self.plan.groups()[group].id;
         self.oracle.watches[index].led.get(&id).copied().unwrap_or_default()
     }
 
-    /// Has it no leader to follow, or does it lead there as far as it knows?
+    /// Does the group follow no leader, or is this node the leader as far as it knows?
     pub(super) fn may_run_led(&self, index: usize, group: usize) -> bool {
         !self.plan.groups()[group].follows || self.told_lead(index, group) == Lead::Here
     }
 
-    /// A node starts a group that it does not have.
+    /// Checks the start of a group that the node does not hold yet.
     pub(crate) fn judge_led_start(&mut self, index: usize, group: usize) {
         if !self.may_run_led(index, group) {
             let lead = self.told_lead(index, group);
-            let what =
-                format!("{} starts group {group}, which follows a leader, and knows: {lead:?}", self.nodes[index].name);
+            let what = format!("{} starts group {group} although its leader check is {lead:?}", self.nodes[index].name);
             self.oracle.break_rule(Invariant::W4, self.now, what);
         }
     }
 
-    /// A node lets a group go, and says why and for whom.
-    pub(super) fn judge_led_release(&mut self, index: usize, id: GroupId, why: &str) {
-        let Some(group) = self.plan.groups().iter().position(|g| g.id == id).filter(|_| why.starts_with(FOLLOWS))
-        else {
+    /// Checks that a stop for a leader change agrees with the leader check.
+    pub(super) fn judge_led_release(&mut self, index: usize, id: GroupId, to: Option<usize>) {
+        let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else {
             return;
         };
         let lead = self.told_lead(index, group);
-        if lead == Lead::Here || lead == Lead::Unclear && !why.contains(", to ") {
-            let what = format!("{} lets go of {id} ({why}), and knows: {lead:?}", self.nodes[index].name);
+        if lead == Lead::Here || lead == Lead::Unclear && to.is_none() {
+            let what = format!("{} stops {id} although its leader check is {lead:?}", self.nodes[index].name);
             self.oracle.break_rule(Invariant::W4, self.now, what);
         }
     }
 
-    /// Does a group stay on a node that does not lead, while one that does could take it?
+    /// Checks that no group stays on a follower while the leader could run it.
     pub(crate) fn judge_led(&mut self) {
         for group in self.following() {
             for index in 0..self.nodes.len() {

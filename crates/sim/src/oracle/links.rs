@@ -1,5 +1,5 @@
-//! Media: no link is dead before its dead time (S5), and nobody keeps serving without carrier what another node could
-//! serve with one (L2). Not here: what is heard (beats.rs).
+//! Checks links: none is declared dead before deadtime (S5), and a node without carrier does not keep a group that
+//! another node could run (L2).
 
 use super::Invariant;
 use crate::brain::Brain;
@@ -10,7 +10,7 @@ use crate::world::World;
 use systole_core::{Fitness, LinkName, NodeName};
 
 impl World {
-    /// A node takes a link for dead.
+    /// Checks S5 when a node declares a link dead.
     pub(super) fn judge_link(&mut self, index: usize, peer: &NodeName, link: &LinkName) {
         let other = self.nodes.iter().position(|n| n.name == *peer);
         let link = self.links.iter().position(|(name, _)| name == link);
@@ -18,18 +18,18 @@ impl World {
         let node = &self.nodes[index];
         let Some((_, last)) = self.oracle.watches[index].links.get(&(other, link)) else { return };
         let silent = node.own_time(self.now).saturating_sub(*last);
-        // Words of a life that is over, never heard and played now, keep the present one waiting (M3).
+        // Replayed messages of an earlier incarnation that were never delivered delay trust in the current one.
         let dead = nanos(node.settings.timing.deadtime());
         if self.oracle.forged_at[index].is_some_and(|at| self.now.saturating_sub(at) <= dead) {
             return;
         }
         if silent < nanos(node.settings.timing.deadtime()) / 100 * 99 {
-            let what = format!("{} takes a link to {peer} for dead after {} ms", node.name, silent / MS);
+            let what = format!("{} declares a link to {peer} dead after only {} ms", node.name, silent / MS);
             self.oracle.break_rule(Invariant::S5, self.now, what);
         }
     }
 
-    /// Is a group served where its cable is out, and another node with a cable hears that it is?
+    /// Checks that no group stays on a node without carrier while a peer could take over.
     pub(crate) fn judge_cables(&mut self) {
         if self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0)) {
             return self.oracle.watches.iter_mut().for_each(|watch| watch.uncabled.clear());
@@ -62,14 +62,14 @@ impl World {
         }
     }
 
-    /// Among several a silent one keeps all others from taking anything, so nothing is given away.
+    /// Is a peer silent in a cluster of more than two nodes? That blocks all starts, so nothing is handed over.
     pub(super) fn misses_one_of_several(&self, index: usize) -> bool {
         let dead = nanos(self.plan.timing().deadtime()) / 100 * 97;
         let silent = |other| self.oracle.last_heard(index, other).is_none_or(|at| self.now - at >= dead);
         self.nodes.len() > 2 && (0..self.nodes.len()).any(|other| other != index && silent(other))
     }
 
-    /// Does it hold the group without a cable for it?
+    /// Does the node hold the group without carrier on its interface?
     fn is_cut_off(&self, index: usize, group: usize) -> bool {
         let node = &self.nodes[index];
         let needed = &node.settings.groups[group].interfaces;
@@ -82,12 +82,13 @@ impl World {
         out && node.resources[group].holds && node.hands_up && !node.old && !stuck
     }
 
-    /// Could that node take it: it says so, it is whole, and the two hear each other?
+    /// Could `other` take over? It must be healthy, claim that it can run the group, and exchange heartbeats with the
+    /// holder.
     pub(super) fn could_relieve(&self, other: usize, holder: usize, group: usize) -> bool {
         let node = &self.nodes[other];
         let id = node.settings.groups[group].id;
-        let patience = nanos(self.plan.timing().keepalive()) * 3 / 2;
-        let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|a| self.now - a < patience);
+        let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
+        let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|a| self.now - a < timeout);
         let beat = self.oracle.watches[other].beat.as_ref().filter(|beat| !beat.leaving);
         let claim = beat.and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
         let calm = self.weather == Weather::default() && self.lossy_at.is_none_or(|at| at < self.now);
@@ -96,24 +97,19 @@ impl World {
         calm && whole && fit && hears(other, holder) && hears(holder, other)
     }
 
-    /// Does every node that runs say that it hears the present life of every other one?
-    pub(crate) fn one_view(&self, nodes: &[usize]) -> Result<(), String> {
+    /// Checks that each of these nodes reports that it receives the current incarnation of all the others.
+    pub(crate) fn demand_one_view(&mut self, nodes: &[usize], rule: Invariant) {
         for (one, other) in nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other))) {
             let (name, peer) = (&self.nodes[one].name, &self.nodes[other].name);
-            let Some(beat) = &self.oracle.watches[one].beat else { return Err(format!("{name} says nothing")) };
+            let Some(beat) = &self.oracle.watches[one].beat else {
+                return self.oracle.break_rule(rule, self.now, format!("{name} sends no heartbeats"));
+            };
             let Some(generation) = self.nodes[other].core.as_ref().and_then(Brain::generation) else { continue };
             if one != other && !beat.hears.iter().any(|h| h.node == *peer && h.generation == generation) {
                 let said = beat.hears.iter().find(|h| h.node == *peer).map(|h| h.generation.0);
-                return Err(format!("{name} does not say that it hears {peer} in {}: {said:?}", generation.0));
+                let what = format!("{name} reports generation {said:?} of {peer} instead of {}", generation.0);
+                return self.oracle.break_rule(rule, self.now, what);
             }
-        }
-        Ok(())
-    }
-
-    /// Demands it of those nodes.
-    pub(crate) fn demand_one_view(&mut self, nodes: &[usize], rule: Invariant) {
-        if let Err(what) = self.one_view(nodes) {
-            self.oracle.break_rule(rule, self.now, what);
         }
     }
 }

@@ -1,20 +1,20 @@
-//! What maintenance excuses: nothing is started, moved or taken during it, nor for a dead time after its end. Two owners are
-//! never excused. Not here: that it ends (run.rs).
+//! Exemptions for maintenance: no start, move or takeover is required during it, or for one deadtime afterwards. A
+//! split brain is never excused.
 
 use crate::clock::SECOND;
 use crate::run::nanos;
 use crate::world::World;
 
-/// A question to the wire, and the way of a beat.
+/// The time for an ARP probe and the transit of a heartbeat.
 const SLACK_NS: u64 = 2 * SECOND;
 
 impl World {
-    /// Does that node leave everything alone, or did it up to a moment ago?
+    /// Is the node in maintenance, or in the grace period after it?
     pub(crate) fn is_in_peace(&self, index: usize) -> bool {
         self.nodes[index].maintained.is_some_and(|(at, _)| self.now - at <= self.since_peace())
     }
 
-    /// May a node that is silent have its addresses up to an end that it had heard of?
+    /// Could a silent node still have its addresses, because maintenance extended their lifetime?
     pub(crate) fn may_have_stayed(&self, index: usize) -> bool {
         self.nodes.iter().enumerate().any(|(other, node)| {
             let end = node.maintained.map_or(0, |(_, end)| end);

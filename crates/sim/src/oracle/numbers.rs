@@ -1,5 +1,4 @@
-//! Numbers of messages in their order, the newest thousand of a node, with something to each.
-//! Not here: what is judged by them.
+//! A sorted map from a node's newest thousand message numbers to values.
 
 use std::collections::VecDeque;
 use systole_core::{Generation, Sequence};
@@ -7,7 +6,7 @@ use systole_core::{Generation, Sequence};
 /// The most numbers that are kept.
 const NUMBERS_MAX: usize = 1000;
 
-/// Nearly all come in their order, and nearly all questions are about the newest ones.
+/// A sorted queue, because nearly all insertions and look-ups are at the newest end.
 #[derive(Debug, Clone)]
 pub(crate) struct Numbers<T>(VecDeque<((Generation, Sequence), T)>);
 
@@ -18,7 +17,7 @@ impl<T> Default for Numbers<T> {
 }
 
 impl<T> Numbers<T> {
-    /// Where that number is, or belongs.
+    /// Returns the index of a number, or the index at which to insert it.
     fn place(&self, number: (Generation, Sequence)) -> Result<usize, usize> {
         match self.0.back() {
             Some((newest, _)) if *newest == number => Ok(self.0.len() - 1),
@@ -27,7 +26,7 @@ impl<T> Numbers<T> {
         }
     }
 
-    /// Notes it, unless it is known.
+    /// Inserts a number, unless it is present.
     pub(crate) fn note(&mut self, number: (Generation, Sequence), value: T) {
         let Err(place) = self.place(number) else { return };
         self.0.insert(place, (number, value));
@@ -36,7 +35,7 @@ impl<T> Numbers<T> {
         }
     }
 
-    /// Notes it, whatever was known of it.
+    /// Inserts a number, replacing any previous value.
     pub(crate) fn overwrite(&mut self, number: (Generation, Sequence), value: T) {
         if let Ok(place) = self.place(number) {
             self.0.remove(place);
@@ -48,12 +47,12 @@ impl<T> Numbers<T> {
         self.place(number).ok().map(|place| &self.0[place].1)
     }
 
-    /// The oldest one that is known.
+    /// Returns the oldest number.
     pub(crate) fn first(&self) -> Option<(Generation, Sequence)> {
         self.0.front().map(|(number, _)| *number)
     }
 
-    /// The one before it in the same life.
+    /// Returns the preceding number of the same generation.
     pub(crate) fn before(&self, number: (Generation, Sequence)) -> Option<(Generation, Sequence)> {
         let place = self.place(number).unwrap_or_else(|place| place);
         let (before, _) = self.0.get(place.checked_sub(1)?)?;

@@ -1,5 +1,4 @@
 //! Fast failure detection is on by default, so it must not leave a site worse off than deadtime alone (L15).
-//! Not here: the events that are played (misfortune/interruption.rs).
 
 use super::{Invariant, Violation};
 use crate::chronicle::Chronicle;

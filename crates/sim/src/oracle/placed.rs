@@ -1,13 +1,13 @@
-//! What a person has moved stays where he was told that it is until its home was gone (S10), whatever is remembered of crashes.
-//! Not here: when a group may go home at all (words.rs).
+//! Tracks operators' moves for S10: a moved group stays where it is until its home node has failed and returned,
+//! regardless of earlier crashes. See words.rs for the check of a failback.
 
 use super::answers::meant;
 use crate::world::World;
 use std::collections::BTreeSet;
 use systole_core::output::GroupChange;
-use systole_core::{Answer, Ask, AskId, Event};
+use systole_core::{Answer, Ask, AskId, Event, GroupCause, StartCause};
 
-/// Where a person has put a group, and when he was told so.
+/// The node to which an operator moved a group, and when the command succeeded.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Placed {
     node: usize,
@@ -15,7 +15,7 @@ pub(crate) struct Placed {
 }
 
 impl World {
-    /// An operator asks a node to move groups.
+    /// Records the groups that an operator's command is meant to move.
     pub(super) fn note_move(&mut self, index: usize, id: AskId, ask: &Ask) {
         let node = &self.nodes[index];
         let is_meant = |group: usize| match (ask, &node.settings.groups[group]) {
@@ -31,40 +31,47 @@ impl World {
         self.oracle.watches[index].moves.insert(id.0, groups);
     }
 
-    /// A node takes a group: was it given to that node?
+    /// Records whether a starting group was handed over by a peer, and whether that was a switchover.
     pub(super) fn note_gift(&mut self, event: &Event) {
-        let Event::Group { group, change: GroupChange::Acquiring, why, .. } = event else { return };
+        let Event::Group { group, change: GroupChange::Acquiring, cause, .. } = event else { return };
         let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
-        // Among more nodes a home may be there all the time and miss one of them. It is owed what is taken meanwhile.
+        // With more than two nodes, a home node that misses one peer is owed a failback of every group started
+        // meanwhile, although it never failed.
         if self.nodes.len() > 2 {
             self.oracle.placed.remove(&group);
         }
-        if why.starts_with("released by") {
-            self.oracle.given.insert(group, why.ends_with("a planned move"));
+        if let Some(GroupCause::Start(cause)) = cause
+            && cause.is_release()
+        {
+            self.oracle.given.insert(group, *cause == StartCause::Switchover);
         } else {
             self.oracle.given.remove(&group);
         }
     }
 
-    /// He is told that it is done.
+    /// Records where the groups run when a move is reported as done.
     pub(super) fn note_moved(&mut self, index: usize, id: AskId, answer: &Answer) {
-        let groups = self.oracle.watches[index].moves.remove(&id.0).filter(|_| matches!(answer, Answer::Done { .. }));
+        let groups = self.oracle.watches[index].moves.remove(&id.0);
+        if !matches!(answer, Answer::Done { .. }) {
+            return;
+        }
         for group in groups.into_iter().flatten() {
             let mut holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
-            // One that took it for another reason, as it had got lost on the way, knows of no person.
+            // If the move failed and the node started the group for another reason, it knows nothing of the operator's
+            // command.
             let pair = self.nodes.len() == 2;
             let sent = |node: usize| {
                 pair && node == index || self.oracle.given.get(&group).is_some_and(|planned| pair || *planned)
             };
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
-                // Among more nodes the answer may wait long for other groups.
+                // With more than two nodes, the response may be delayed by other groups.
                 let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };
                 self.oracle.placed.insert(group, Placed { node, at });
             }
         }
     }
 
-    /// Has a person put it on that node, and was its home there ever since?
+    /// Did an operator move the group to this node, and has its home node been up ever since?
     pub(super) fn is_placed_by_hand(&self, index: usize, group: usize, home: usize) -> bool {
         let Some(Placed { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
         let was_there = |node: usize| self.nodes[node].booted_at < at;

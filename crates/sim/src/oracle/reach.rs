@@ -1,48 +1,44 @@
-//! Moves for ping nodes: only from a holder that really lacks one to a node that had it (W2). Not here: that there is such a
-//! move after a while, which has growing pauses (the core's own tests).
+//! Checks W2: a group moves because of ping nodes only if its target reaches one that the active node does not. The
+//! core's own tests check that such a move does happen.
 
 use super::Invariant;
 use crate::run::nanos;
 use crate::world::World;
 use systole_core::GroupId;
 
-/// The reason of the core, in its sentence.
-const UNREACHED: &str = "ping node(s) answer this node";
-
 impl World {
-    /// A host answers a node.
+    /// Records a reply from a ping node.
     pub(crate) fn note_pinged(&mut self, index: usize, host: usize) {
         let own = self.nodes[index].own_time(self.now);
         self.oracle.watches[index].pinged.insert(host, own);
     }
 
-    /// A node lets go of what it has, and says why and for whom.
-    pub(super) fn judge_reach(&mut self, index: usize, group: GroupId, why: &str) {
-        let named = why.rsplit_once(", to ").and_then(|(_, to)| self.nodes.iter().position(|n| n.name.as_str() == to));
-        let (true, Some(other)) = (why.contains(UNREACHED), named) else { return };
+    /// Checks a handover to `other` because of ping nodes.
+    pub(super) fn judge_reach(&mut self, index: usize, group: GroupId, other: usize) {
         self.drawn_off += 1;
         let settings = &self.nodes[index].settings;
         let (dead, deadping) = (nanos(settings.timing.deadtime()), nanos(settings.deadping));
-        // That it stood still it cannot know before it hears what somebody has said since.
+        // A node cannot know that it was frozen until it receives a message sent after the freeze.
         let said = self.oracle.last_heard_said(index, other);
         if self.nodes[index].thawed_at.is_some_and(|at| said.is_none_or(|said| at >= said)) {
             return;
         }
-        // This node keeps nothing of what the peer reached in an earlier life.
+        // The peer has restarted since its last report, so the oracle no longer knows what it reached.
         if said.is_some_and(|said| said < self.nodes[other].booted_at) {
             return;
         }
-        // By each node's own running time: in a stall nobody asks.
+        // Use each node's own running time, because a stalled node sends no pings.
         let since = |node: usize, at: u64| self.nodes[node].own_time(self.now).saturating_sub(at);
         let answered = |node: usize, host: usize| self.oracle.watches[node].pinged.get(&host).copied();
         let lacks = |host: usize| answered(index, host).is_none_or(|at| since(index, at) >= deadping / 100 * 97);
-        // A long stall excuses every host that still counted, and its last word may be as old as a living node's can be.
+        // A long stall restarts the timeout of every live ping node, and the peer's last heartbeat may be almost
+        // deadtime old.
         let woke = self.oracle.words[other].woke().unwrap_or(0);
         let has =
             |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * dead);
         if !(0..self.hosts.len()).any(|host| lacks(host) && has(host)) {
             let (name, other) = (&self.nodes[index].name, &self.nodes[other].name);
-            let what = format!("{name} lets go of {group} ({why}), and reaches all that {other} reaches");
+            let what = format!("{name} hands {group} over, but reaches every ping node that {other} reaches");
             self.oracle.break_rule(Invariant::W2, self.now, what);
         }
     }

@@ -1,5 +1,4 @@
 //! The promise of `status` (V4): a cluster in which no node reports a problem survives the loss of any one node.
-//! Not here: the faults before that (misfortune/half_broken.rs).
 
 mod services;
 
@@ -24,7 +23,8 @@ const FENCING: u64 = 7 * SECOND;
 /// The time for a write grant, and for the first commit after a promotion.
 const PROMOTION: u64 = SECOND;
 
-/// Tests the promise on a copy of the world. After a violation that copy replaces the world, so that its story is told.
+/// Tests the promise on a clone of the world. After a violation the clone replaces the world, so that its trace is
+/// shown.
 pub(crate) fn demand_readiness(world: &mut World) -> Result<(), Violation> {
     let mut trial = world.clone();
     let verdict = lose_node_if_fine(&mut trial);

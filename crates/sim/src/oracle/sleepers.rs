@@ -1,33 +1,30 @@
-//! A node that takes a group from a silent holder announces it again when that holder is heard and has let go. The holder
-//! may only have stalled, and the neighbours may have its hardware address (L5). Not here: two that hold it at once
-//! (oracle.rs).
+//! Checks L5: a node that took a group from a silent peer announces its addresses again when that peer returns and has
+//! released them. The peer may only have stalled, so neighbours may have cached its MAC address.
 
 use super::Invariant;
 use crate::clock::SECOND;
 use crate::world::World;
 use systole_core::output::GroupChange;
-use systole_core::{Beat, ClaimState, Event, Generation};
+use systole_core::{Beat, ClaimState, Event, Generation, GroupCause, StartCause};
 
-/// The deadline of the announcement, from when the sleeper was heard.
+/// The deadline for the announcement, counted from the peer's return.
 const ANNOUNCED_NS: u64 = SECOND;
-/// The reason of the core, in its sentence.
-const SILENCE: &str = "is silent on all links";
 
 /// A silent node from which a group was taken.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sleeper {
     node: usize,
     life: Generation,
-    /// The taker's own running time then.
+    /// The running time of the new active node at the takeover.
     taken_own: u64,
-    /// Since when, in the taker's own running time, it is known to be awake without the group.
+    /// The running time of the new active node when it learned that the peer is back without the group.
     awake: Option<u64>,
 }
 
 impl World {
-    /// A node tells that it takes, or no longer has, a group.
+    /// Records a takeover from a silent peer, and forgets it when the group's state changes again.
     pub(super) fn note_taking(&mut self, index: usize, event: &Event) {
-        let Event::Group { group, change, why, .. } = event else { return };
+        let Event::Group { group, change, cause, .. } = event else { return };
         let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
         if matches!(change, GroupChange::Acquired | GroupChange::Refused) {
             return;
@@ -35,14 +32,14 @@ impl World {
         let (taken_own, other) = (self.nodes[index].own_time(self.now), 1 - index.min(1));
         let watch = &mut self.oracle.watches[index];
         watch.sleepers.remove(&group);
-        if *change == GroupChange::Acquiring && why.contains(SILENCE) && self.nodes.len() == 2 && !self.nodes[other].old
+        if *cause == Some(GroupCause::Start(StartCause::PeerSilent)) && self.nodes.len() == 2 && !self.nodes[other].old
         {
             let life = watch.named.get(&other).map(|(life, _)| *life);
             life.map(|life| watch.sleepers.insert(group, Sleeper { node: other, life, taken_own, awake: None }));
         }
     }
 
-    /// A node says a beat.
+    /// Checks for an overdue announcement whenever a node sends a heartbeat.
     pub(super) fn judge_sleepers(&mut self, index: usize, beat: &Beat) {
         for (group, sleeper) in self.oracle.watches[index].sleepers.clone() {
             let hears = beat.hears.iter().find(|hears| hears.node == self.nodes[sleeper.node].name);
@@ -59,21 +56,21 @@ impl World {
             let lives = [Some(hears.generation), newest];
             let watch = &mut self.oracle.watches[index];
             if lives != [Some(sleeper.life); 2] || !keeps || doubtful {
-                // In a new life, believed or not yet, it has never had it, and a start announces by itself.
+                // A new incarnation, trusted or not, never held the group, and a new start announces anyway.
                 watch.sleepers.remove(&group);
                 continue;
             }
-            // Without its hands a node announces nothing.
+            // Announcing needs the hands process.
             let able = !holds && self.nodes[index].hands_up;
             let own = self.nodes[index].own_time(self.now);
             let awake = able.then(|| sleeper.awake.unwrap_or(own));
             watch.sleepers.insert(group, Sleeper { awake, ..sleeper });
-            // What it said last may be too late to be heard behind a goodbye that was heard; then it is held for dead first.
+            // The peer's shutdown message may overtake its last heartbeat, in which case it is first declared dead.
             let gone = !self.nodes[sleeper.node].runs();
             let dead = if gone { crate::run::nanos(self.plan.timing().deadtime()) } else { 0 };
             if awake.is_some_and(|since| own - since > ANNOUNCED_NS + dead) {
                 let (name, other) = (&self.nodes[index].name, &self.nodes[sleeper.node].name);
-                let what = format!("{other} has slept and let go of group {group}, and {name} does not announce it");
+                let what = format!("{name} does not announce group {group} after the stalled node {other} released it");
                 self.oracle.break_rule(Invariant::L5, self.now, what);
             }
         }

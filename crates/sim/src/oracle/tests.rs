@@ -1,4 +1,4 @@
-//! The judge is judged: worlds that break a rule on purpose must be reported.
+//! Tests of the oracle: it must report worlds that violate an invariant on purpose.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -9,8 +9,9 @@ use crate::random::Random;
 use crate::script::Trouble;
 use crate::world::World;
 use systole_core::output::GroupChange;
-use systole_core::{Ask, Event, Failback, Job, JobId, JobKind, LinkName, Which};
+use systole_core::{Ask, Event, Failback, GroupCause, Job, JobId, JobKind, LinkName, StartCause, StopCause, Which};
 
+mod causes;
 mod telling;
 
 fn quiet(nodes: usize) -> World {
@@ -22,6 +23,17 @@ fn quiet(nodes: usize) -> World {
     world.run(20 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].holds, "the first node is home");
     world
+}
+
+/// Shows the oracle an event about the first group, without any sentence.
+fn report(world: &mut World, node: usize, change: GroupChange, cause: Option<GroupCause>) {
+    let group = world.nodes[node].settings.groups[0].id;
+    world.judge_event(node, &Event::Group { group, key: String::new(), change, why: String::new(), cause });
+}
+
+pub(super) fn report_stop(world: &mut World, node: usize, cause: StopCause, to: Option<usize>) {
+    let to = to.map(|to| world.nodes[to].name.clone());
+    report(world, node, GroupChange::Releasing, Some(GroupCause::Stop { cause, to }));
 }
 
 fn move_away(world: &mut World) -> Result<(), Violation> {
@@ -59,9 +71,9 @@ fn a_third_node_that_holds_it_behind_everybodys_back_is_found() {
 #[test]
 fn a_group_that_nobody_runs_is_found_after_the_heal() {
     let mut world = quiet(2);
-    // It vanishes, and nobody is told: what is not watched here stays away.
+    // The group disappears without the core being notified, so it stays down.
     world.nodes[0].resources[0].vanish();
-    // Its node still calls it well, which may be seen first.
+    // The node still reports the group as healthy, which the oracle may find first.
     let broken = crate::run::converge(&mut world).unwrap_err().invariant;
     assert!(matches!(broken, Invariant::L2 | Invariant::L14), "{broken:?}");
 }
@@ -86,7 +98,7 @@ fn a_start_against_a_fresh_word_is_found() {
     assert!(broken.what.contains(&group.to_string()), "{broken}");
 }
 
-/// The rules beside words: each one with a truth that was tampered with behind the nodes' backs.
+/// Runs a world that was tampered with, and returns the invariant that it violates.
 fn broken(world: &mut World, span: u64) -> Invariant {
     world.run(span).unwrap_err().invariant
 }
@@ -177,9 +189,7 @@ fn a_taker_that_does_not_announce_when_the_sleeper_has_let_go_is_found() {
     world.pause(0, 12 * SECOND);
     world.run(40 * SECOND).unwrap();
     assert!(world.nodes[1].resources[0].holds, "ada slept");
-    let (group, key) = (world.nodes[1].settings.groups[0].id, world.nodes[1].settings.groups[0].key.clone());
-    let why = "ada is silent on all links".to_owned();
-    world.note_taking(1, &Event::Group { group, key, change: GroupChange::Acquiring, why });
+    report(&mut world, 1, GroupChange::Acquiring, Some(GroupCause::Start(StartCause::PeerSilent)));
     assert_eq!(broken(&mut world, 4 * SECOND), Invariant::L5);
 }
 
@@ -210,7 +220,7 @@ fn who_was_to_leave_and_stays_without_work_is_found() {
 #[test]
 fn a_group_that_does_not_go_home_is_found() {
     let mut world = quiet(2);
-    // The judge is told that it is wanted; the node that stays knows nothing of it.
+    // Only the oracle sees this setting, not the node that keeps the group.
     world.nodes[0].settings.failback = Failback::On;
     assert_eq!(endings::leave(&mut world, 0).unwrap_err().invariant, Invariant::S10);
 }
@@ -240,7 +250,7 @@ fn frames_that_change_something_are_found() {
     world.recorded.clear();
     world.trouble(Trouble::Alone { node: 0 }, true);
     world.run(3 * SECOND).unwrap();
-    // Nobody has heard these: they are news.
+    // These frames were never delivered, so they are new to the peer.
     let recorded: Vec<_> = world.recorded.iter().filter(|r| r.from == 0).cloned().collect();
     let mut read = |r: Recorded| Some((r.link, world.reader.read(&r.parcel, &world.keys, false).ok()?));
     let frames: Vec<_> = recorded.into_iter().filter_map(&mut read).collect();
@@ -259,7 +269,7 @@ fn a_link_that_dies_too_early_is_found() {
 #[test]
 fn a_group_without_a_cable_that_stays_is_found() {
     let mut world = quiet(2);
-    // Its core is not told, and has nobody there to find it out from.
+    // The core is not notified, and has no neighbour to probe.
     world.nodes[0].pulled[0] = 1;
     (world.router_down, world.plan.neighbours) = (1, false);
     assert_eq!(broken(&mut world, 10 * SECOND), Invariant::L2);
@@ -270,7 +280,7 @@ fn a_takeover_that_takes_too_long_is_found() {
     let late = |dice| {
         let mut world = quiet(2);
         world.random = Random::new(dice);
-        // Without a witness the verdict comes at deadtime, and leaves no time for a slow start.
+        // Without a neighbour the failure is detected only at deadtime, which leaves no time for a slow start.
         world.plan.neighbours = false;
         world.nodes.iter_mut().for_each(|node| node.resources[0].manners.slow = 1);
         endings::lose_one(&mut world).err().map(|broken| broken.invariant)
@@ -306,21 +316,18 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
 
 #[test]
 fn a_group_that_is_given_to_who_cannot_take_it_is_found() {
-    let give = |world: &mut World, why: &str| {
-        let settings = &world.nodes[0].settings.groups[0];
-        let (group, key) = (settings.id, settings.key.clone());
-        for change in [GroupChange::Releasing, GroupChange::Released] {
-            world.judge_event(0, &Event::Group { group, key: key.clone(), change, why: why.into() });
-        }
+    let give = |world: &mut World, (cause, to)| {
+        report_stop(world, 0, cause, to);
+        report(world, 0, GroupChange::Released, None);
     };
-    for why in ["asked for by the operator, to bob", "no carrier on the interface of its address"] {
+    for why in [(StopCause::Operator, Some(1)), (StopCause::NoCarrier, None)] {
         let mut world = quiet(2);
         give(&mut world, why);
         assert_eq!(world.oracle.verdict(), Ok(()), "bob can take it");
         world.kill_hands(1);
         world.run(5 * crate::clock::MS).unwrap();
         give(&mut world, why);
-        assert_eq!(now_broken(&world), Invariant::L12, "{why}");
+        assert_eq!(now_broken(&world), Invariant::L12, "{why:?}");
     }
 }
 
@@ -329,7 +336,7 @@ fn an_early_verdict_without_a_silent_wire_is_found() {
     let mut world = quiet(2);
     let dead = crate::run::nanos(world.plan.timing().deadtime());
     world.judge_early(1, 0, dead);
-    assert_eq!(world.oracle.verdict(), Ok(()), "a dead time needs no wire");
+    assert_eq!(world.oracle.verdict(), Ok(()), "no ARP probe is needed after deadtime");
     world.judge_early(1, 0, dead / 2);
     assert_eq!(now_broken(&world), Invariant::S5);
 }
@@ -358,8 +365,6 @@ fn a_group_moves_to_the_node_that_reaches_a_host_and_for_nothing_else() {
     assert_eq!(world.drawn_off, 1);
 
     let mut world = pinging();
-    let (group, key) = (world.nodes[0].settings.groups[0].id, String::new());
-    let why = "0 ping node(s) answer this node, 1 the other one, to bob".to_owned();
-    world.judge_event(0, &Event::Group { group, key, change: GroupChange::Releasing, why });
+    report_stop(&mut world, 0, StopCause::FewerPings, Some(1));
     assert_eq!(now_broken(&world), Invariant::W2);
 }

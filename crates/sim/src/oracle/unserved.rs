@@ -1,5 +1,4 @@
-//! Nobody serving is the worst state (L13): what a living machine could run is started there in time, whatever failed there
-//! before. Not here: what is served at the end (run.rs), services that fail under their holder (services.rs).
+//! Checks L13: a group that a live node could run is started in time, whatever failed there before.
 
 use super::Invariant;
 use crate::acting::pairs;
@@ -12,26 +11,27 @@ use crate::world::World;
 use std::collections::BTreeSet;
 use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
-/// The longest pause after a failure.
+/// The longest retry delay after a failure.
 const PAUSE_NS: u64 = 10 * SECOND;
 /// A node that reaches nobody after a replug waits for a minute of its clock.
 const PORT_BLOCKED_NS: u64 = 61 * SECOND;
 
-/// Groups that another node could not stop, by any beat of it, a recording too.
+/// The groups that a peer has failed to stop, according to any of its heartbeats, including replays.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Unstopped {
     groups: BTreeSet<GroupId>,
-    /// They count until that node shows that it hears a later message of this one.
+    /// The failed stops count until the peer acknowledges a message of this node above this number.
     above: (Generation, Sequence),
-    /// Its newest life, whether this node goes by it, which it tells of where it knew another one before, and whether it was
-    /// answered in that: the first answer makes it believed, and only a later one counts.
+    /// The peer's newest generation.
     life: Generation,
+    /// This node has accepted that generation.
     begun: bool,
+    /// That generation has acknowledged this node. The first acknowledgement only establishes trust.
     believed: bool,
 }
 
 impl Unstopped {
-    /// As the disk has it; `said`: the newest number of the node itself.
+    /// Restores the record from disk. `said` is this node's own newest number.
     pub(super) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> Unstopped {
         Unstopped { groups, above: said, ..Unstopped::default() }
     }
@@ -42,7 +42,7 @@ impl Unstopped {
 }
 
 impl World {
-    /// Nobody holds the group. Until when that may last is counted for each node by itself.
+    /// Checks a group that no node holds. Each node has its own deadline to start it.
     pub(crate) fn judge_unserved(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
             let could = self.could_serve(index, group) && !self.is_in_peace(index) && !self.may_wait_for_silence(index);
@@ -53,28 +53,30 @@ impl World {
             }
             self.quiet = false;
             let since = *watch.idle.entry(group).or_insert(self.now);
-            // A question to the other nodes, or to the wire, and the start itself; clocks may be slow by a percent.
+            // Allow for a request to the peers or an ARP probe, and for the start. Clocks may be one percent slow.
             let keepalive = nanos(self.plan.timing().keepalive());
             let allowed = 2 * keepalive + 3 * SECOND;
             let failed = watch.failures.get(&group).map_or(0, |at| at + PAUSE_NS / 100 * 102);
             if self.now > since.max(failed) + allowed {
                 let ms = (self.now - since) / MS;
-                let what =
-                    format!("group {group} runs nowhere, and {} could run it for {ms} ms", self.nodes[index].name);
+                let what = format!(
+                    "group {group} is down, although {} has been able to run it for {ms} ms",
+                    self.nodes[index].name
+                );
                 self.oracle.break_rule(Invariant::L13, self.now, what);
             }
         }
     }
 
-    /// A node that is gone may have its addresses because of a maintenance, and is asked for in vain. And after a replug, the
-    /// death of the only neighbour looks like a blocked port.
+    /// May the node wait although a peer is dead? Maintenance may have extended the peer's addresses. Also, after a
+    /// replug, the death of the only neighbour looks like a blocked port.
     fn may_wait_for_silence(&self, index: usize) -> bool {
         let is_replugged = self.nodes[index].uncabled_at.is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
         let may_be_blocked = is_replugged && !self.plan.neighbours && self.injected.times(Fault::Router) > 0;
         self.nodes.iter().any(|node| node.core.is_none()) && (self.may_have_stayed(index) || may_be_blocked)
     }
 
-    /// A node hears a beat of another one, in that life of it.
+    /// Updates a peer's failed stops from one of its heartbeats.
     pub(super) fn note_unstopped(&mut self, to: usize, from: usize, life: Generation, beat: &Beat) {
         let newest = self.oracle.newest[to];
         let unstopped = self.oracle.watches[to].unstopped.entry(from).or_default();
@@ -84,7 +86,7 @@ impl World {
         }
         let answer = beat.hears.iter().find(|hears| hears.node == self.nodes[to].name);
         if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
-            // The earlier life goes on, even if a message named a newer one.
+            // The earlier incarnation is still running, although a message named a newer one.
             let goes_on = life < unstopped.life;
             if std::mem::replace(&mut unstopped.believed, true) && unstopped.begun || goes_on {
                 unstopped.groups.clear();
@@ -97,7 +99,7 @@ impl World {
         }
     }
 
-    /// A node goes by a new life of another one from now on.
+    /// Records that a node has accepted a new incarnation of a peer.
     pub(super) fn note_life(&mut self, of: &NodeName, by: usize) {
         let (newest, of) = (self.oracle.newest[by], self.nodes.iter().position(|node| node.name == *of));
         if let Some(unstopped) = of.and_then(|of| self.oracle.watches[by].unstopped.get_mut(&of)) {
@@ -105,21 +107,21 @@ impl World {
         }
     }
 
-    /// A node takes another one for dead: when that comes back, it has to show anew that it hears.
+    /// Records that a node has declared a peer dead. On its return, the peer must acknowledge a new message.
     pub(super) fn note_death(&mut self, of: usize, by: usize) {
         let newest = self.oracle.newest[by];
         self.oracle.watches[by].unstopped.entry(of).or_default().above = newest;
         self.oracle.watches[by].deaths.insert(of, self.now);
     }
 
-    /// Somebody holds it.
+    /// Resets the deadlines of a group that some node holds.
     pub(crate) fn is_served(&mut self, group: usize) {
         for watch in &mut self.oracle.watches {
             watch.idle.remove(&group);
         }
     }
 
-    /// Is it sound, does nothing that it could know of forbid the start, and would no other node have to be waited for?
+    /// Is the node healthy, with no known reason against the start and no peer to wait for?
     fn could_serve(&self, index: usize, group: usize) -> bool {
         let calm = self.weather == Weather::default() && !self.nodes.iter().any(|n| n.old);
         calm && self.all_hear_each_other()
@@ -127,7 +129,8 @@ impl World {
             && (0..self.nodes.len()).all(|other| other == index || self.would_not_object(index, other, group))
     }
 
-    /// Of several nodes one may wait for another that hears less than it does, and then nobody takes it.
+    /// Do all live nodes receive each other? Otherwise one may defer to a less connected peer, and no node starts the
+    /// group.
     fn all_hear_each_other(&self) -> bool {
         let lately = self.now.saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
         let lives = |node: &usize| self.nodes[*node].core.is_some();
@@ -135,7 +138,7 @@ impl World {
         pairs(self.nodes.len()).filter(|(one, other)| lives(one) && lives(other)).all(|(one, other)| heard(one, other))
     }
 
-    /// The machine, its cables, and the agents of the group there.
+    /// Are the node, its links and the group's agents healthy?
     fn is_whole(&self, index: usize, group: usize) -> bool {
         let node = &self.nodes[index];
         let settings = &node.settings.groups[group];
@@ -148,20 +151,19 @@ impl World {
             && settings.rank(&node.name).is_some()
             && self.may_run_led(index, group)
             && node.resources[group].manners == Manners::default()
-            // An agent that hung goes on hanging.
+            // An agent that is already hanging outlasts the end of the fault.
             && node.resources[group].job.is_none()
             && !self.is_stuck(index, group)
             && self.oracle.watches[index].beat.as_ref().is_some_and(|beat| sound(beat))
             && !self.oracle.doubtful(index)
     }
 
-    /// It has run without a break long enough to have looked at everything again.
+    /// Has the node run undisturbed for long enough to have rechecked everything?
     fn has_been_awake(&self, index: usize) -> bool {
         let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         let node = &self.nodes[index];
         let since = node.away_at.max(node.uncabled_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
-        // A node that had no carrier anywhere waits for a dead time, and a cable between two machines has none while one
-        // is off.
+        // A node waits for deadtime after losing all carriers, and a direct cable has none while the peer is off.
         let rewired = |wire: &Wire| wire.broken_at.is_some_and(|at| at >= lately);
         !self.wires.iter().any(rewired)
             && since.is_none_or(|at| at < lately)
@@ -169,23 +171,27 @@ impl World {
             && self.weather_at <= lately
     }
 
-    /// Either it hears that node and is heard, and that one has nothing of the group; or that one has been dead for long enough.
+    /// Is `other` no obstacle to the start? It must be connected and not hold the group, or have been dead for long
+    /// enough.
     fn would_not_object(&self, index: usize, other: usize, group: usize) -> bool {
         let id = self.nodes[index].settings.groups[group].id;
         let said = self.oracle.watches[index].unstopped.get(&other);
         let blocked = said.is_some_and(|said| said.groups.contains(&id)) || self.is_stuck(other, group);
         let alike = self.nodes[other].settings.digest == self.nodes[index].settings.digest;
-        let Some(heard) = self.oracle.last_heard(index, other).filter(|_| !blocked && alike) else { return false };
+        if blocked || !alike {
+            return false;
+        }
+        let Some(heard) = self.oracle.last_heard(index, other) else { return false };
         let dead = nanos(self.plan.timing().deadtime());
         if self.oracle.doubtful(other) {
             return false;
         }
         if self.nodes[other].core.is_none() {
-            // One that said that it comes back is waited for.
+            // A peer that has announced a restart is waited for.
             let beat = self.oracle.watches[other].beat.as_ref();
             let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
             let unread = self.oracle.watches[index].unread.get(&other).copied().unwrap_or_default();
-            // Of whose life nothing was heard but its end, that one is waited for as long as at any start.
+            // A peer of which only the shutdown message arrived is waited for as at start-up.
             let known = self.oracle.words[index].last_said(other, id).is_some();
             return known
                 && self.would_be_seconded(index, other)

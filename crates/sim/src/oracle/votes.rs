@@ -1,5 +1,5 @@
-//! The third voice: silence is a ground only where the holder has let go (V1), the rules stay one step apart (V2), and a holder
-//! that can be answered stays (V3). Not here: the witness itself (acting/witness.rs).
+//! Checks the quorum: a silent node is taken over only after it has released its groups (V1), the nodes' quorum rules
+//! stay at most one step apart (V2), and an active node that can reach another voter keeps its lease (V3).
 
 use super::{Invariant, Violation};
 use crate::brain::Brain;
@@ -9,24 +9,21 @@ use crate::run::nanos;
 use crate::world::World;
 use systole_core::{Rule, ThirdVoice};
 
-/// The reason of the core, in its sentence.
-const OUTVOTED: &str = "no other voice answers";
-
 impl World {
     /// The rule that a node follows, or would at its next start.
     fn rule_of(&self, index: usize) -> Rule {
         let node = &self.nodes[index];
-        let kept = node.disk.agreed.filter(|_| node.settings.third.is_some());
+        let kept = if node.settings.third.is_some() { node.disk.agreed } else { None };
         node.core.as_ref().map_or_else(|| kept.map_or(Rule::Pair, |agreed| Rule::of(agreed.number)), Brain::rule)
     }
 
-    /// Somebody has lost its disk, or spoken in another's name: what the nodes have agreed to is not what they believe.
+    /// Has lost state or a forged message made the nodes' view of their agreement wrong?
     fn is_misled(&self) -> bool {
         let oracle = &self.oracle;
         self.witness.misled || oracle.forged_at.iter().chain(&oracle.cloned_at).any(Option::is_some)
     }
 
-    /// V1: a node starts what another one holds in truth.
+    /// Checks V1 when a node starts a group that `other` actually holds.
     pub(crate) fn judge_vote(&mut self, index: usize, other: usize, group: usize) {
         let as_a_pair = self.nodes.len() == 2 && self.rule_of(index) == Rule::Pair;
         let excused = self.plan.third().is_some() && (self.is_misled() || self.could_not_let_go(index, other, group));
@@ -38,8 +35,9 @@ impl World {
         self.oracle.break_rule(Invariant::V1, self.now, what);
     }
 
-    /// No lease ends on a machine that stands still. Without a daemon only the kernel ends it, and that is late if the taker went
-    /// by a sign, or if the times leave no whole seconds.
+    /// Was the holder unable to release the group in time? A lease does not end on a frozen node. Without a daemon only
+    /// address expiry ends it, which is too late after fast failure detection, or if the timing leaves no whole second
+    /// of margin.
     fn could_not_let_go(&self, index: usize, other: usize, group: usize) -> bool {
         let (holder, timing) = (&self.nodes[other], self.plan.timing());
         let dead = nanos(timing.deadtime());
@@ -56,7 +54,7 @@ impl World {
             || self.is_stuck(other, group)
     }
 
-    /// V2, at any moment.
+    /// Checks the part of V2 that must hold at every moment.
     pub(crate) fn judge_rules(&mut self) {
         if self.plan.third().is_none() || self.is_misled() {
             return;
@@ -65,44 +63,50 @@ impl World {
             self.nodes.iter().find(|node| !node.old && node.core.as_ref().is_some_and(|core| core.rule() == rule))
         };
         if let (Some(one), Some(other)) = (follows(Rule::Pair), follows(Rule::Majority)) {
-            let what = format!("{} follows the rule of a pair, and {} the majority", one.name, other.name);
+            let what = format!("{} uses the two-node rule while {} uses the majority rule", one.name, other.name);
             self.oracle.break_rule(Invariant::V2, self.now, what);
         }
     }
 
-    /// V2, when nothing has been wrong for long.
+    /// Checks that all nodes use the majority rule after a long healthy period (V2).
     pub(crate) fn demand_majority(&mut self) -> Result<(), Violation> {
         let behind = (0..self.nodes.len()).find(|index| self.rule_of(*index) != Rule::Majority);
-        if let Some(index) = behind.filter(|_| self.plan.third().is_some()) {
-            let what =
-                format!("the third voice works, and {} follows {:?}", self.nodes[index].name, self.rule_of(index));
+        if let Some(index) = behind
+            && self.plan.third().is_some()
+        {
+            let what = format!(
+                "all three voters work, but {} uses the rule {:?}",
+                self.nodes[index].name,
+                self.rule_of(index)
+            );
             self.oracle.break_rule(Invariant::V2, self.now, what);
         }
         self.look()
     }
 
-    /// V3: a node lets a group go, and says why.
-    pub(super) fn judge_lease(&mut self, index: usize, why: &str) {
+    /// Checks V3 when a node stops a group for lack of quorum.
+    pub(super) fn judge_lease(&mut self, index: usize) {
         let since = self.now.saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS);
-        if !why.starts_with(OUTVOTED) || !self.is_undisturbed(index, since) {
+        if !self.is_undisturbed(index, since) {
             return;
         }
         let mut others = (0..self.nodes.len()).filter(|other| *other != index);
         let whole = |world: &mut World, other: usize| {
             let both_ways = !world.impaired_since(index, other, since) && !world.impaired_since(other, index, since);
-            // One that has counted this node out, or whose life it does not go by yet, gives no answer.
+            // A peer does not vote for a node that it has voted dead, or whose incarnation it does not trust yet.
             both_ways && world.nodes.len() == 2 && world.is_undisturbed(other, since)
         };
         let by_node = others.any(|other| whole(self, other));
         let by_witness = self.rule_of(index) == Rule::Majority
             && self.has_witness_since(index, since.saturating_sub(self.now - since));
         if by_node || by_witness {
-            let what = format!("{} lets go without an answer, and a voice was there", self.nodes[index].name);
+            let what =
+                format!("{} stops for lack of quorum although another voter was reachable", self.nodes[index].name);
             self.oracle.break_rule(Invariant::V3, self.now, what);
         }
     }
 
-    /// It ran all that time, under its own name, in good weather.
+    /// Has the node run since then without a stall, an impostor or a degraded network?
     fn is_undisturbed(&self, index: usize, since: u64) -> bool {
         let node = &self.nodes[index];
         let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
@@ -110,7 +114,7 @@ impl World {
         awake && calm && !self.is_misled() && !self.oracle.doubtful(index)
     }
 
-    /// Has nothing been wrong with the witness since then, nor with the way of that node to it?
+    /// Has the witness been healthy and reachable from this node since then?
     fn has_witness_since(&self, index: usize, since: u64) -> bool {
         let rewired = self.wires.iter().any(|wire| wire.broken_at.is_some_and(|at| at >= since));
         let node = &self.nodes[index];
@@ -121,7 +125,7 @@ impl World {
             && !rewired
     }
 
-    /// Would the silence of a node that has been dead for long be a ground by now?
+    /// Would this node have quorum by now to take over from the `dead` node?
     pub(super) fn would_be_seconded(&self, index: usize, dead: usize) -> bool {
         let since = self.now.saturating_sub(3 * nanos(self.plan.timing().deadtime()) + 10 * SECOND);
         let long_dead = self.nodes[dead].away_at.is_some_and(|at| at < since);
@@ -129,9 +133,10 @@ impl World {
             Rule::Pair => self.nodes.len() == 2,
             Rule::Majority if long_dead && self.is_undisturbed(index, since) => {
                 let mut third = (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
-                // A folder that was emptied is another one.
+                // An emptied store counts as a different witness.
                 let witness = self.witness.troubled_at.is_none() && self.has_witness_since(index, since);
-                // A node that has just been started waits for all others, and one that has left another alone spares it.
+                // A node that has just started waits for all peers. A node that has left a peer to run alone does not
+                // vote it dead.
                 let initdead = nanos(self.plan.timing().initdead());
                 let free = |node: usize| self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
                 let votes = |node: usize| {

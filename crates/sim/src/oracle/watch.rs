@@ -1,5 +1,4 @@
-//! What the rules beside words keep of each node since it was booted: its beats, the work on its groups, its links, the
-//! questions of its operator. Not here: the rules (beats.rs, work.rs, links.rs, answers.rs).
+//! The oracle's record of each node since its boot: heartbeats, jobs, links and operators' commands.
 
 use super::numbers::Numbers;
 use super::sleepers::Sleeper;
@@ -8,108 +7,105 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_core::{Beat, Body, Generation, GroupId, JobId, Lead, Message, Pulse, Sequence};
 
-/// One life of one node, as the judge saw it.
+/// The oracle's observations of one incarnation of a node. Keys are indexes of groups, peers and links.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Watch {
-    /// The newest number of each other node, of whatever word, that was delivered: what an answer has overtaken is late,
-    /// and no sign of life.
+    /// The newest number delivered from each peer, in any message. Older messages do not prove that the peer is alive.
     pub(super) newest: BTreeMap<usize, (Generation, Sequence)>,
-    /// The newest goodbye of each other node of whose life nothing else was heard.
+    /// The newest shutdown message of each peer from whose incarnation nothing else has arrived.
     goodbyes: BTreeMap<usize, (Generation, Sequence)>,
-    /// Its own running time at its newest beat.
+    /// The node's running time at its newest heartbeat.
     pub(super) beat_own: Option<u64>,
-    /// Its newest beat.
+    /// The node's newest heartbeat.
     pub(crate) beat: Option<Arc<Beat>>,
-    /// Groups, by place, whose address the kernel took away while it did not run.
+    /// The groups whose address expired during a stall.
     pub(super) lapsed: BTreeSet<usize>,
-    /// Groups that could not be started, and when: for a while they are not tried again unless somebody asks, or nobody
-    /// else does better.
+    /// When each group failed to start. It is not retried for a while, unless an operator asks or no peer can run it.
     pub(super) failed: BTreeMap<usize, u64>,
-    /// When it last heard of each other node that a group could not run there.
+    /// When each peer last reported that it cannot run a group.
     pub(super) barred: BTreeMap<(usize, GroupId), u64>,
-    /// When something of a group failed last.
+    /// When any part of each group last failed.
     pub(super) failures: BTreeMap<usize, u64>,
-    /// When it last heard that somebody has a group, or somebody died to it who had.
+    /// When a peer last claimed each group, or was declared dead while holding it.
     pub(super) had: BTreeMap<GroupId, u64>,
-    /// Groups that it says run there, or could, and whose service is dead: since when, and when it was asked last.
+    /// For groups claimed as healthy whose service is dead: since when, and the time of the last status request.
     pub(super) dead: BTreeMap<usize, (u64, u64)>,
-    /// Since when it could run a group that runs nowhere.
+    /// Since when the node could have started each group that is down.
     pub(super) idle: BTreeMap<usize, u64>,
-    /// What other nodes could not stop.
+    /// The failed stops of each peer.
     pub(super) unstopped: BTreeMap<usize, Unstopped>,
-    /// When it last took each other node for dead.
+    /// When each peer was last declared dead.
     pub(super) deaths: BTreeMap<usize, u64>,
-    /// Groups whose stop is under way, as it has told.
+    /// The groups that the node has reported as stopping.
     pub(super) releasing: BTreeSet<GroupId>,
     /// Groups that could not be stopped, and since when.
     pub(super) stuck: BTreeMap<usize, u64>,
-    /// Jobs about warm services alone, and the groups whose warm services it could not stop: that blocks nobody.
+    /// The jobs that affect only warm services. If such a stop fails, it goes into `warm_stuck` and blocks no peer.
     pub(super) warm_jobs: BTreeSet<JobId>,
     pub(super) warm_stuck: BTreeSet<usize>,
     /// Jobs under way.
     pub(super) jobs: BTreeMap<JobId, usize>,
-    /// The newest number of another node on a link, and its own running time then.
+    /// The newest number from each peer on each link, and the node's running time at its arrival.
     pub(super) links: BTreeMap<(usize, usize), ((Generation, Sequence), u64)>,
-    /// Groups that were taken for the silence of another node.
+    /// The groups that were taken over from a silent peer.
     pub(super) sleepers: BTreeMap<usize, Sleeper>,
     /// Since when a group is served without carrier, although another node could take it.
     pub(super) uncabled: BTreeMap<usize, u64>,
-    /// What was asked and has no answer yet: groups that shall come here.
+    /// The groups that each pending command requests on this node.
     pub(super) asked: BTreeMap<u64, BTreeSet<usize>>,
-    /// Groups that an operator has asked to move, until he is answered.
+    /// The groups that each pending command is meant to move.
     pub(super) moves: BTreeMap<u64, BTreeSet<usize>>,
-    /// Groups whose coming here was refused, and nothing else can have brought it about since.
+    /// The groups whose move to this node was refused, and has not been requested again.
     pub(super) refused: BTreeSet<usize>,
-    /// What hands found running under an earlier right, and until which moment of its clock that
-    /// lasts.
+    /// The groups that the previous daemon left running, with the expiry of their addresses on the node's clock.
     pub(crate) leftovers: BTreeMap<GroupId, u64>,
-    /// Its own running time when a link last brought anything in the name of another node.
+    /// The node's running time when each link last delivered anything in a peer's name.
     pub(super) brought: BTreeMap<(usize, usize), u64>,
-    /// What it knows of a week of the other node's silences, in milliseconds.
+    /// The longest heartbeat gap of the past week that the core knows of.
     pub(super) known_gap_ms: Option<u64>,
-    /// The longest gap of the pulse that it wanted remembered.
+    /// The longest gap in the host probe that the core has persisted.
     pub(crate) pulse_gap_ms: u64,
-    /// Groups, by place, for whose addresses nobody answered it in its last round of questions.
+    /// The groups whose last ARP probe got no reply.
     pub(crate) silent_wire: BTreeSet<usize>,
-    /// Its own running time when the machine of each other node last refused its beats.
+    /// The node's running time when each peer's host last rejected its heartbeats.
     pub(crate) unreachable: BTreeMap<usize, u64>,
-    /// When a frame in the name of each other node was refused last: somebody is there, and may have what it had.
+    /// When a frame in each peer's name was last rejected. Its sender is alive, and may still hold groups.
     pub(crate) unread: BTreeMap<usize, u64>,
-    /// What came of asking for the machine of another node since that was heard or answered last, with its own running time.
+    /// The results of probing each peer's host since its last message or reply, with the node's running time.
     pulses: BTreeMap<usize, Vec<(u64, Pulse)>>,
-    /// Since when a group is held where nobody reaches it, although another node is reached.
+    /// Since when each group has been unreachable here while the peer is reachable.
     pub(super) unreached: BTreeMap<usize, u64>,
-    /// Groups that an operator sent there all the same.
+    /// The groups that an operator moved here although clients do not reach the node.
     pub(super) sent: BTreeSet<usize>,
-    /// Whether it leads, for groups that follow a leader, as it was told; and since when one stays where another node leads.
+    /// The last leader check of each group. `unled` records since when a group has stayed although a peer leads.
     pub(super) led: BTreeMap<GroupId, Lead>,
     pub(super) unled: BTreeMap<usize, u64>,
-    /// Its own running time when each host last answered it.
+    /// The node's running time at the last reply from each ping node.
     pub(super) pinged: BTreeMap<usize, u64>,
-    /// How far its beats said last that it hears each other node.
+    /// The number of each peer that the node's heartbeats last acknowledged.
     pub(crate) named: BTreeMap<usize, (Generation, Sequence)>,
-    /// Since when it leaves, and no job keeps it.
+    /// Since when the node has been shutting down with no job left.
     pub(super) leaves_since: Option<u64>,
-    /// Numbers that it heard of each other node, in their order.
+    /// The numbers received from each peer.
     pub(crate) numbers: BTreeMap<usize, Numbers<()>>,
 }
 
 impl Watch {
     pub(crate) fn note_pulse(&mut self, other: usize, pulse: Pulse, own: u64, heard_own: Option<u64>) {
         let pulses = self.pulses.entry(other).or_default();
-        // An answer says more than the silence before it.
+        // A reply cancels all earlier failed probes.
         pulses.retain(|(at, _)| pulse != Pulse::Beats && heard_own.is_none_or(|heard| *at > heard));
         pulses.push((own, pulse));
     }
 
-    /// What came of asking for that machine since it was heard last.
+    /// Returns the results of probing a peer's host since its last message.
     pub(crate) fn pulses_since(&self, other: usize, heard_own: Option<u64>) -> impl Iterator<Item = Pulse> + '_ {
         let since = self.pulses.get(&other).into_iter().flatten();
         since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, pulse)| *pulse)
     }
 
-    /// Is it the newest word of another node? A goodbye `alone`, of a life that nothing else was heard of, opens none; but
-    /// what else it has overtaken is late once that life has been opened.
+    /// Records a number, and returns whether it is the peer's newest. A shutdown message that arrives `alone`, before
+    /// anything else of its incarnation, takes effect only once that incarnation is established.
     pub(super) fn is_news(&mut self, from: usize, number: (Generation, Sequence), alone: bool) -> bool {
         if self.newest.get(&from) >= Some(&number) {
             return false;
@@ -125,14 +121,14 @@ impl Watch {
         true
     }
 
-    /// A beat of whatever age opens a life.
+    /// Establishes an incarnation if the message is a heartbeat, of any age.
     pub(super) fn opens(&mut self, from: usize, message: &Message) {
         if let (Body::Status { .. }, Some(life)) = (&message.body, message.generation) {
             self.is_open(from, life);
         }
     }
 
-    /// The goodbye of that life counts from now on.
+    /// Applies a deferred shutdown message of this incarnation.
     fn is_open(&mut self, from: usize, life: Generation) {
         if let Some(goodbye) = self.goodbyes.get(&from).copied().filter(|goodbye| goodbye.0 == life) {
             self.goodbyes.remove(&from);
@@ -141,7 +137,7 @@ impl Watch {
         }
     }
 
-    /// What somebody else says that it has.
+    /// Records the groups that this heartbeat claims to hold.
     pub(super) fn finds(&mut self, beat: &Beat, now: u64) {
         let held = beat.claims.iter().filter(|claim| claim.state.is_held());
         self.had.extend(held.map(|claim| (claim.group, now)));
@@ -151,7 +147,7 @@ impl Watch {
         self.numbers.entry(from).or_default().note(number, ());
     }
 
-    /// Has it heard anything of that life below that number, and not so far below that it doubts this one?
+    /// Has an earlier message of this incarnation arrived, at most `far` numbers before this one?
     pub(super) fn heard_before(&self, from: usize, number: (Generation, Sequence), far: u64) -> bool {
         self.numbers
             .get(&from)

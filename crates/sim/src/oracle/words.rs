@@ -1,5 +1,5 @@
-//! What nodes say, held against the truth: a node that claims nothing has let go, a node that claims to run a group runs
-//! it, and epochs order the holders. Not here: starts and holders themselves (oracle.rs).
+//! Compares the claims and events of nodes with the actual state: an idle node holds nothing, a group claimed as
+//! running does run, and epochs order the holders.
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
@@ -7,38 +7,36 @@ use crate::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::output::GroupChange;
 use systole_core::{
-    Beat, Body, Claim, ClaimState, Condition, Event, Failback, Generation, GroupId, Message, NodeName, Sequence,
+    Beat, Body, Claim, ClaimState, Condition, Event, Failback, Generation, GroupCause, GroupId, Message, NodeName,
+    Sequence, StopCause,
 };
 
-/// A group is said to be started or stopped, and no job does it, for no longer than this.
+/// The longest time for which a group may be claimed as starting or stopping without a job.
 const WORKLESS_NS: u64 = 3 * SECOND;
-/// Reasons of the core, by the beginning of their sentences.
-const FAILBACK: &str = "auto_failback";
-const CONFLICT: &str = "held twice";
 
-/// What one node said last, and what it knows, since it was booted.
+/// The claims that a node has sent and received since it booted.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Words {
     said: BTreeMap<GroupId, Claim>,
-    /// What it heard last of each other node.
+    /// The last claim received from each peer.
     heard: BTreeMap<(usize, GroupId), Claim>,
-    /// The numbers of those words.
+    /// The numbers of the heartbeats that carried those claims.
     numbers: BTreeMap<usize, (Generation, Sequence)>,
-    /// Those that said last that they leave.
+    /// The peers that last reported that they are shutting down.
     leaving: BTreeSet<usize>,
-    /// The latest hold it ever heard of each other node, recordings too: what was never delivered cannot be told from
-    /// what is new (M3).
+    /// The running claim with the highest epoch from each peer. This includes replays, because a frame that was never
+    /// delivered looks new.
     held: BTreeMap<(usize, GroupId), Claim>,
-    /// The files of other nodes by every beat of them, recordings too.
+    /// The configuration digests in all heartbeats received, including replays.
     digests: BTreeSet<(usize, u32)>,
     /// Its own running time at the end of its last long stall.
     woke_own: Option<u64>,
-    /// Since when no job does what is said to be under way.
+    /// Since when each group has been claimed as starting or stopping without a job.
     workless: BTreeMap<GroupId, u64>,
 }
 
 impl Words {
-    /// A beat of another node reached it, authentic, of whatever age.
+    /// Records an authentic heartbeat of any age.
     pub(super) fn heard_ever(&mut self, from: usize, beat: &Beat) {
         self.digests.insert((from, beat.configuration));
         for claim in beat.claims.iter().filter(|claim| claim.state.runs()) {
@@ -49,35 +47,36 @@ impl Words {
         }
     }
 
-    /// What that one says need not be believed.
+    /// Forgets the claims of a peer that the node need not trust.
     pub(super) fn doubt(&mut self, from: usize) {
         self.heard.retain(|(who, _), _| *who != from);
     }
 
-    /// A recorded message reached it. One that it had never heard is news to it, and out of date.
+    /// Records a replayed message. If the node has not seen it before, it replaces the current claims with outdated
+    /// ones.
     pub(super) fn heard_of_before(&mut self, from: usize, number: (Generation, Sequence)) {
         if self.numbers.get(&from) < Some(&number) {
             self.doubt(from);
         }
     }
 
-    /// What it said last itself.
+    /// Returns the node's own last claim.
     pub(super) fn says(&self, group: GroupId) -> Option<&Claim> {
         self.said.get(&group)
     }
 
-    /// What that one said last of a group.
+    /// Returns the last claim received from a peer.
     pub(super) fn last_said(&self, from: usize, group: GroupId) -> Option<&Claim> {
         self.heard.get(&(from, group))
     }
 
-    /// What that one said last that it has.
+    /// Returns the groups that a peer last claimed to hold.
     fn held_by(&self, from: usize) -> Vec<GroupId> {
         let held = self.heard.iter().filter(|((who, _), claim)| *who == from && claim.state.is_held());
         held.map(|((_, group), _)| *group).collect()
     }
 
-    /// Its own running time at the end of its last long stall.
+    /// Returns the node's running time at the end of its last long stall.
     pub(super) fn woke(&self) -> Option<u64> {
         self.woke_own
     }
@@ -86,7 +85,7 @@ impl Words {
         self.leaving.contains(&node)
     }
 
-    /// A fresh beat of another node reached it. A question may have overtaken it; only a newer beat says otherwise.
+    /// Records a fresh heartbeat. Only a newer heartbeat supersedes it, not a request that has overtaken it.
     pub(super) fn heard(&mut self, from: usize, number: (Generation, Sequence), beat: &Beat) {
         if self.numbers.get(&from) >= Some(&number) {
             return;
@@ -104,7 +103,7 @@ impl Words {
 }
 
 impl World {
-    /// A node says its newest beat.
+    /// Checks the claims of a heartbeat that a node sends.
     pub(crate) fn judge_words(&mut self, index: usize, message: &Message) {
         self.judge_beat(index, message);
         let Body::Status { beat: Some(beat), .. } = &message.body else { return };
@@ -125,7 +124,7 @@ impl World {
         }
     }
 
-    /// What was left running by the life before goes on under its old epoch, also where a part of it has to be started.
+    /// Is the node completing a group that its previous incarnation left running? Such a start keeps the old epoch.
     fn completes(&self, index: usize, before: Option<&Claim>) -> bool {
         let leftovers = &self.oracle.watches[index].leftovers;
         before.is_some_and(|before| before.state == ClaimState::Stopping && leftovers.contains_key(&before.group))
@@ -138,16 +137,16 @@ impl World {
         let highest = heard.map(|(_, c)| c.epoch).chain(before.map(|b| b.epoch)).max().unwrap_or(0);
         let broken = match claim.state {
             ClaimState::Idle | ClaimState::Want if resource.holds => {
-                Some((Invariant::S7, format!("{name} says that it does not hold {key}, and does")))
+                Some((Invariant::S7, format!("{name} claims not to hold {key}, but does")))
             }
-            // An agent that lies is believed (A6), and that a service is down is seen later (L11).
+            // The node must believe an agent that reports a false success, and detects a dead service only later (L11).
             ClaimState::Running
                 if resource.found != Condition::Running
                     && !resource.lied
                     && resource.down.is_none()
                     && !self.is_in_peace(index) =>
             {
-                Some((Invariant::L2, format!("{name} says that {key} runs, and it does not")))
+                Some((Invariant::L2, format!("{name} claims that {key} runs, but it does not")))
             }
             ClaimState::Starting
                 if !before.is_some_and(|b| b.state.runs())
@@ -164,11 +163,11 @@ impl World {
         }
     }
 
-    /// What is said to be under way is being done.
+    /// Checks that a job exists for a group that is claimed as starting or stopping.
     fn judge_work(&mut self, index: usize, group: usize, claim: &Claim) {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
-        // What an earlier daemon left is neither kept nor stopped while its right lasts and the others are asked.
+        // A group left by the previous daemon waits for the peers' responses until its addresses expire.
         let asks = claim.state == ClaimState::Stopping && {
             let until = self.oracle.watches[index].leftovers.get(&claim.group);
             until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
@@ -187,7 +186,7 @@ impl World {
         }
     }
 
-    /// A node tells something that must be so.
+    /// Checks an event that a node reports.
     pub(crate) fn judge_event(&mut self, index: usize, event: &Event) {
         self.note_taking(index, event);
         if let Event::Group { group, change: GroupChange::Acquiring, .. } = event {
@@ -196,7 +195,7 @@ impl World {
         self.note_gift(event);
         self.note_cut_off(event);
         match event {
-            // A Heartbeat goes by rules of its own.
+            // The invariants do not apply to a legacy peer.
             _ if self.nodes[index].old => {}
             Event::Stalled { .. } => {
                 let own = self.nodes[index].own_time(self.now);
@@ -210,7 +209,8 @@ impl World {
         }
     }
 
-    /// S5: a verdict needs a dead time (or what the early rule asks for, early.rs) of own running time since the last word, and since the last long stall.
+    /// Checks S5: a peer is declared dead only after deadtime, or the shorter time of early.rs. That time is the node's
+    /// own running time since the last message and since the last long stall.
     fn judge_death(&mut self, index: usize, peer: &NodeName) {
         let Some(other) = self.nodes.iter().position(|n| n.name == *peer) else { return };
         self.note_death(other, index);
@@ -218,8 +218,7 @@ impl World {
         self.oracle.watches[index].had.extend(held.into_iter().map(|group| (group, self.now)));
         let node = &self.nodes[index];
         let own = node.own_time(self.now);
-        // If a node's numbers have gone backwards, the judge neither believes its messages nor knows
-        // its silence.
+        // If a peer's numbers have gone backwards, the oracle ignores its messages, and so cannot measure its silence.
         let unheard = self.oracle.is_forgetful(other) && self.oracle.last_heard(index, other).is_none();
         if unheard || self.oracle.is_cloned(other, self.now) {
             return;
@@ -231,7 +230,7 @@ impl World {
             let ms = own.saturating_sub(since) / MS;
             let least = needed / MS;
             let what = format!(
-                "{} takes {peer} for dead after {ms} ms of its own running time, {least} are needed",
+                "{} declares {peer} dead after {ms} ms of its own running time, but {least} ms are required",
                 node.name
             );
             self.oracle.break_rule(Invariant::S5, self.now, what);
@@ -241,9 +240,9 @@ impl World {
         }
     }
 
-    /// A node tells why it lets a group go.
+    /// Checks the cause for which a node stops a group.
     fn judge_release(&mut self, index: usize, event: &Event) {
-        let Event::Group { group, change, why, .. } = event else { return };
+        let Event::Group { group, change, cause, .. } = event else { return };
         let releasing = &mut self.oracle.watches[index].releasing;
         if *change != GroupChange::Releasing {
             if !matches!(change, GroupChange::LeftFailed | GroupChange::Refused | GroupChange::Unfit) {
@@ -251,33 +250,36 @@ impl World {
             }
             return;
         }
-        // A stop that had begun goes on after a start of hands; that is no new decision.
+        // A stop that resumes after a restart of the hands process is not a new decision.
         let again = !releasing.insert(*group);
         if again || self.oracle.words[index].says(*group).is_some_and(|claim| claim.state == ClaimState::Stopping) {
             return;
         }
-        if why.starts_with(FAILBACK) {
-            self.homecomings += 1;
-            self.judge_failback(index, *group);
-        } else if why.starts_with(CONFLICT) {
-            self.judge_conflict(index, *group);
-        } else {
-            self.judge_lease(index, why);
-            self.judge_reach(index, *group, why);
-            self.judge_cut_off(index, *group, why);
-            self.judge_gift(index, *group, why);
-            self.judge_led_release(index, *group, why);
+        let Some(GroupCause::Stop { cause, to }) = cause else { return };
+        let to = self.nodes.iter().position(|node| Some(&node.name) == to.as_ref());
+        match (cause, to) {
+            (StopCause::Failback, _) => {
+                self.homecomings += 1;
+                return self.judge_failback(index, *group);
+            }
+            (StopCause::SplitBrain, _) => return self.judge_conflict(index, *group),
+            (StopCause::NoQuorum, _) => self.judge_lease(index),
+            (StopCause::FewerPings, Some(other)) => self.judge_reach(index, *group, other),
+            (StopCause::NotLeader, _) => self.judge_led_release(index, *group, to),
+            _ => {}
         }
+        self.judge_cut_off(index, *group, *cause, to);
+        self.judge_gift(index, *group, *cause, to);
     }
 
-    /// S10: only where it is wanted, and only to a home that has been there for a dead time.
+    /// Checks S10: a group fails back only if that is configured, and only to a home node that has been up for
+    /// deadtime.
     fn judge_failback(&mut self, index: usize, id: GroupId) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
         let Some(home) = self.plan.groups()[group].home().cloned() else { return };
         let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
         let settings = &self.nodes[index].settings;
-        // A node that was stalled during a peer's absence cannot know of it, if the peer goes on in the same
-        // life.
+        // A node that was stalled during the peer's absence cannot know of it, if the peer reuses its generation.
         let asleep = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
         if self.answers[home].lost_at.is_some_and(asleep) {
             return;
@@ -294,22 +296,22 @@ impl World {
         } else {
             return;
         };
-        let what = format!("{} gives {id} back to {} {why}", self.nodes[index].name, self.nodes[home].name);
+        let what = format!("{} fails {id} back to {} {why}", self.nodes[index].name, self.nodes[home].name);
         self.oracle.break_rule(Invariant::S10, self.now, what);
     }
 
-    /// S3: the other one has the later epoch, or the same one and the better place.
+    /// Checks S3: the winner of a split brain has the higher epoch, or the same epoch and the better rank.
     fn judge_conflict(&mut self, index: usize, id: GroupId) {
         let words = &self.oracle.words[index];
         let Some(ours) = words.said.get(&id).map(|claim| claim.epoch) else { return };
         let files = &self.nodes[index].settings;
         let settings = files.groups.iter().find(|g| g.id == id);
-        // Nodes with different files know no common order of preference, but each other's digest.
+        // Nodes with different configurations share no order of preference, so their digests decide.
         let rank = |name: &NodeName| settings.and_then(|g| g.rank(name)).unwrap_or(usize::MAX);
-        // Changed files count from the next start on.
+        // A changed configuration takes effect at the next start.
         let digest = self.oracle.watches[index].beat.as_ref().map_or(files.digest, |beat| beat.configuration);
         let me = (digest, rank(&self.nodes[index].name));
-        // Its files now, and those that a recording of it named.
+        // Consider the peer's current digest and those in replayed heartbeats.
         let digests =
             |node: usize| words.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
         let first = |node: usize| {
@@ -317,14 +319,15 @@ impl World {
             digests(node).chain([now]).any(|digest| (digest, rank) < me)
         };
         let better = |other: usize| {
-            // What it heard, now or in a recording, or what the other one says by now: a late frame may have told it.
+            // Consider received claims, replayed ones, and the peer's current one, which a late frame may have
+            // delivered.
             let of = (other, id);
             let claims = [words.heard.get(&of), words.held.get(&of), self.oracle.words[other].said.get(&id)];
             let mut claims = claims.into_iter().flatten().filter(|claim| claim.state.runs());
             claims.any(|c| c.epoch > ours || c.epoch == ours && first(other))
         };
         if !(0..self.nodes.len()).any(|other| other != index && better(other)) {
-            let what = format!("{} gives way with {id}, and no other holder goes before it", self.nodes[index].name);
+            let what = format!("{} gives {id} up although no other holder has precedence", self.nodes[index].name);
             self.oracle.break_rule(Invariant::S3, self.now, what);
         }
     }

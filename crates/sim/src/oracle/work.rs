@@ -1,5 +1,5 @@
-//! The work on groups: nothing is started after it failed or where a stop failed (S8), a failed stop is shown (S9), and
-//! what is not held is not announced (L5). Not here: who else holds it (oracle.rs), who leaves (leaving.rs).
+//! Checks jobs: no start follows a failed stop or comes too soon after a failed start (S8), a failed stop is reported
+//! (S9), and only held addresses are announced (L5).
 
 use super::Invariant;
 use crate::clock::SECOND;
@@ -9,11 +9,11 @@ use systole_core::{Ask, Beat, ClaimState, Condition, Fitness, GroupId, Input, Jo
 
 /// A failed stop is visible within this time.
 const SHOWN_NS: u64 = SECOND;
-/// What failed is not tried again so soon while another node serves it or could; clocks may be fast by a percent.
+/// The shortest retry delay while a peer runs the group or could, with a margin for fast clocks.
 const PAUSE_NS: u64 = 10 * SECOND / 100 * 97;
 
 impl World {
-    /// A node wants a job done.
+    /// Checks a job that a core issues.
     pub(crate) fn judge_job(&mut self, index: usize, job: &Job) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == job.group) else { return };
         if self.nodes[index].old {
@@ -21,17 +21,17 @@ impl World {
         }
         let hasty = self.is_hasty(index, group);
         let resource = &self.nodes[index].resources[group];
-        // What somebody takes away by hand is noticed within a second.
+        // The real daemon would restore a manually removed address within a second.
         let (name, holds) = (&self.nodes[index].name, resource.holds || resource.taken_away || resource.withheld);
-        // What became of a start while it did not run it reads in its turn.
+        // After a stall, the result of a start may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
         let watch = &mut self.oracle.watches[index];
         let broken = match job.kind {
             JobKind::Start if watch.stuck.contains_key(&group) => {
-                Some((Invariant::S8, format!("{name} starts {} on what it could not stop", job.group)))
+                Some((Invariant::S8, format!("{name} starts {} after failing to stop it", job.group)))
             }
             JobKind::Start | JobKind::Warm if hasty => {
-                let what = format!("{name} starts {} again after it failed, and another node does better", job.group);
+                let what = format!("{name} retries the failed group {} although a peer can run it", job.group);
                 Some((Invariant::S8, what))
             }
             JobKind::Announce if !holds && !wakes => {
@@ -40,7 +40,7 @@ impl World {
             _ => None,
         };
         if matches!(job.kind, JobKind::Start | JobKind::Warm) && !hasty {
-            // It was let in because no node was better. A node that comes later does not change
+            // The retry was allowed because no peer could run the group. A peer that recovers later does not change
             // that.
             watch.failed.remove(&group);
         }
@@ -54,7 +54,7 @@ impl World {
             JobKind::Announce => drop(watch.sleepers.remove(&group)),
             JobKind::Inspect => {}
         }
-        // What becomes of a start that was given up says nothing about the next one.
+        // Ignore the result of any job that this one replaces.
         if job.kind != JobKind::Announce {
             watch.jobs.retain(|_, of| *of != group);
             watch.jobs.insert(job.id, group);
@@ -65,12 +65,14 @@ impl World {
         }
     }
 
-    /// A node lets a group in again that had failed there. That is the decision, whatever it hears before the start.
+    /// Checks the decision to retry a failed group. Messages between the decision and the start do not count.
     pub(super) fn judge_retry(&mut self, index: usize, id: GroupId) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
         if self.is_hasty(index, group) {
-            let what =
-                format!("{} lets {id} in again after it failed, and another node does better", self.nodes[index].name);
+            let what = format!(
+                "{} allows a retry of the failed group {id} although a peer can run it",
+                self.nodes[index].name
+            );
             self.oracle.break_rule(Invariant::S8, self.now, what);
         }
         self.oracle.watches[index].failed.remove(&group);
@@ -84,29 +86,27 @@ impl World {
     /// Has another node served a group, or could it have, ever since it failed on this one?
     fn is_another_better(&mut self, index: usize, group: usize, since: u64) -> bool {
         let id = self.plan.groups()[group].id;
-        // A peer that could have taken it all this time, and did not, has a reason that is not known
-        // here.
+        // A peer that could have started the group all this time, but did not, has a reason unknown to this node.
         let had = self.oracle.watches[index].had.get(&id).copied().unwrap_or(self.nodes[index].booted_at);
         let hesitates = self.now.saturating_sub(had) >= PAUSE_NS;
         (0..self.nodes.len()).filter(|other| *other != index).any(|other| {
             let node = &self.nodes[other];
-            // What it said before its present life, or its death to this node, or longer ago than a dead time, proves nothing.
+            // Ignore claims from before the peer restarted or was declared dead, and those older than deadtime.
             let lately = node.booted_at.max(self.now.saturating_sub(nanos(node.settings.timing.deadtime())));
             let dead = self.oracle.watches[index].deaths.get(&other).copied();
             let heard = self.oracle.last_heard(index, other).is_some_and(|at| at >= lately && Some(at) > dead);
             let present = heard && self.oracle.goes_by(index, other);
-            // Its newest word may be older than the truth.
+            // The node goes by the peer's last heartbeat, even if that is outdated.
             let newest = self.oracle.latest[index][other].beat.iter().flat_map(|beat| &beat.claims);
             let said_unfit = newest.filter(|claim| claim.group == id).any(|claim| claim.fitness != Fitness::Fit);
-            // While the group could not run there either, this node was let in because no node was
-            // better.
+            // A retry was justified if the peer was unable to run the group at any time since the failure.
             let was_unfit = self.oracle.watches[index].barred.get(&(other, id)) >= Some(&since);
             let could = !hesitates && !was_unfit && self.could_take(index, other, id) == Some(true);
-            // What it could not stop serves nobody.
+            // A group that is stuck after a failed stop serves no clients.
             let stuck = self.oracle.words[other].says(id).is_some_and(|claim| claim.state == ClaimState::Blocked);
             let able = present && !said_unfit && (node.resources[group].holds && !stuck || could);
             let whole = node.pulled.iter().all(|causes| *causes == 0);
-            // A cable with a bad contact may have been out in between.
+            // A flapping link may have been down in the meantime.
             let flapped = (0..self.links.len()).any(|link| self.wire(other, index, link).broken_at >= Some(since));
             able && whole
                 && !flapped
@@ -115,7 +115,7 @@ impl World {
         })
     }
 
-    /// A node is told something about the work.
+    /// Records the job results and service failures among a core's inputs.
     pub(crate) fn note_work(&mut self, index: usize, input: &Input) {
         let now = self.now;
         self.note_lead(index, input);
@@ -123,7 +123,7 @@ impl World {
             input
             && let Some(group) = self.plan.groups().iter().position(|g| g.id == *group)
         {
-            // It did no better.
+            // The group has failed here too, so the other nodes may retry it.
             self.oracle.watches.iter_mut().for_each(|watch| {
                 watch.failed.remove(&group);
             });
@@ -160,12 +160,12 @@ impl World {
         }
     }
 
-    /// Was it told that it could not stop the group?
+    /// Has the node's core learned that the group failed to stop?
     pub(crate) fn is_stuck(&self, index: usize, group: usize) -> bool {
         self.oracle.watches[index].stuck.contains_key(&group)
     }
 
-    /// S9: where a stop failed the node says so.
+    /// Checks S9: a node reports a failed stop in its heartbeats.
     pub(super) fn judge_stuck(&mut self, index: usize, beat: &Beat) {
         let own = self.plan.groups().iter().enumerate();
         let shown = |group: usize, id| {
@@ -175,7 +175,7 @@ impl World {
                 || claim.is_none_or(|c| matches!(c.state, ClaimState::Blocked | ClaimState::Stopping))
         };
         if let Some((_, settings)) = own.rev().find(|(group, g)| !shown(*group, g.id)) {
-            let what = format!("{} could not stop {}, and does not say so", self.nodes[index].name, settings.id);
+            let what = format!("{} does not report that it failed to stop {}", self.nodes[index].name, settings.id);
             self.oracle.break_rule(Invariant::S9, self.now, what);
         }
     }

@@ -1,5 +1,4 @@
-//! A cluster on paper from somebody's own files, read by the shipped reader.
-//! Not here: reading them from disk; acts and stories.
+//! Builds the description of a cluster from configuration text, with the real parser.
 
 use super::Plan;
 use crate::network::Medium;
@@ -8,21 +7,21 @@ use systole_config::{Configuration, Diagnostic, Reading, Severity, SourceFile, S
 use systole_core::level::{Evidence, ceiling};
 use systole_core::{LinkName, Settings};
 
-/// The simulated wires have a key of their own; the third file only has to be there.
+/// A placeholder: the parser requires authkeys, but the simulated links have their own key.
 const AUTHKEYS: &str = "auth 1\n1 sha1 a-key-that-protects-nothing\n";
 
-/// Files that make no cluster, with all that the reader says about them.
+/// An invalid configuration, with all its diagnostics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub diagnostics: Vec<Diagnostic>,
 }
 
 impl Plan {
-    /// The cluster of two texts, on machines about which nothing is known: no interface, tty or user is checked, and
-    /// services are found as where no systemd runs (`apache2` is Apache).
+    /// Parses ha.cf and haresources without any knowledge of the hosts. No interface, device or user is checked, and
+    /// services are resolved as without systemd.
     ///
     /// # Errors
-    /// The reader's own diagnostics, when one of them is an error.
+    /// The configuration has errors.
     pub fn from_files(ha_cf: &str, haresources: &str) -> Result<Plan, Refused> {
         let sources = Sources {
             ha_cf: Ok(source("ha.cf", ha_cf, 0o644)),
@@ -32,10 +31,10 @@ impl Plan {
         Plan::from_sources(&sources, &Surroundings::default())
     }
 
-    /// The cluster of three files, with what is known of this machine. It need not be one of the nodes.
+    /// Parses the three configuration files with the given facts about this host, which need not be one of the nodes.
     ///
     /// # Errors
-    /// The reader's own diagnostics, when one of them is an error.
+    /// The configuration has errors.
     pub fn from_sources(sources: &Sources, around: &Surroundings) -> Result<Plan, Refused> {
         let mut reading = read(sources, around);
         if let Some(name) = first_node(&reading) {
@@ -46,9 +45,9 @@ impl Plan {
         Ok(Plan::of(&configuration))
     }
 
-    /// The cluster of a configuration, the same on all its nodes.
+    /// Describes a cluster in which all nodes have this configuration.
     ///
-    /// All media of one interface are one link: they share its cable.
+    /// All ha.cf lines for one interface form one link, because they share its cable.
     pub fn of(configuration: &Configuration) -> Plan {
         let mut links: Vec<(LinkName, Medium)> = Vec::new();
         for medium in &configuration.media {
@@ -88,7 +87,7 @@ impl Plan {
     }
 }
 
-/// The node that the reader points at when it looks for this machine among the nodes in vain.
+/// Returns the node that the parser points at if this host is not among the nodes.
 fn first_node(reading: &Reading) -> Option<String> {
     let missing = reading.diagnostics.iter().find(|d| d.code == "own-node-missing")?;
     let place = missing.place.as_ref()?;
@@ -99,7 +98,7 @@ fn source(name: &str, text: &str, mode: u32) -> SourceFile {
     SourceFile { path: name.into(), text: text.as_bytes().to_vec().into(), mode, uid: 0 }
 }
 
-/// The errors, one a line: where, what, and what to do.
+/// Prints one error on each line, with its location and advice.
 impl fmt::Display for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let errors = self.diagnostics.iter().filter(|d| d.severity == Severity::Error);

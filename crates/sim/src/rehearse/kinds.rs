@@ -1,32 +1,35 @@
-//! Many groups, of which one speaks for each kind: what befalls it befalls all that have the same nodes and interfaces. A
-//! thousand groups on a stage would take minutes for each fault.
-//! Not here: playing anything.
+//! Simulates one representative for all groups with the same nodes, interfaces and options. A thousand simulated groups
+//! would take minutes for each fault.
 
 use super::{NeverServed, Stage, Stands};
 use crate::plan::Plan;
 use std::collections::BTreeMap;
 use systole_core::GroupSettings;
 
-/// Up to this number of groups, every group is played.
+/// Up to this number of groups, every group is simulated.
 const FEW: usize = 10;
 
-/// The groups of the files, and which of those on the stage speaks for each.
+/// Maps each configured group to the simulated group that represents it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Cast {
     keys: Vec<String>,
+    /// The display name for each key.
+    labels: BTreeMap<String, String>,
     speaker: Vec<usize>,
 }
 
 impl Cast {
-    /// Each for itself.
+    /// Lets every group represent itself.
     pub(super) fn whole(plan: &Plan) -> Cast {
         let keys: Vec<String> = plan.groups().iter().map(|group| group.key.clone()).collect();
-        Cast { speaker: (0..keys.len()).collect(), keys }
+        let labels = plan.groups().iter().map(|group| (group.key.clone(), group.label().to_owned())).collect();
+        Cast { speaker: (0..keys.len()).collect(), keys, labels }
     }
 }
 
 impl Stage {
-    /// As [`Stage::set`], with one group of each kind where there are many, and those that somebody's words name.
+    /// Starts the cluster like [`Stage::set`]. If there are many groups, only one of each kind and those named in
+    /// `words` are simulated.
     ///
     /// # Errors
     /// As [`Stage::set`].
@@ -35,7 +38,7 @@ impl Stage {
             return Stage::set(plan);
         }
         let mut cast = Cast::whole(&plan);
-        // A word that many of them have, as `eth0`, names none.
+        // Ignore a word such as `eth0`, which matches many groups.
         let of_word = |word: &str| plan.groups().iter().filter(|group| group.key.contains(word)).collect::<Vec<_>>();
         let asked: Vec<&GroupSettings> =
             words.split_whitespace().map(of_word).filter(|groups| groups.len() <= FEW).flatten().collect();
@@ -59,13 +62,13 @@ impl Stage {
         Ok(Stage { cast, ..Stage::set(small)? })
     }
 
-    /// The groups of the files for which a group of the stage speaks, itself among them.
+    /// Returns the keys of the groups that a simulated group represents, including its own.
     pub fn keys_of(&self, group: usize) -> impl Iterator<Item = &str> {
         let all = self.cast.keys.iter().zip(&self.cast.speaker);
         all.filter(move |(_, speaker)| **speaker == group).map(|(key, _)| key.as_str())
     }
 
-    /// All groups of the files with the one of the stage that speaks for each, in the order of the files.
+    /// Returns the key of each configured group with the index of its representative, in configuration order.
     pub fn cast(&self) -> impl Iterator<Item = (&str, usize)> {
         self.cast.keys.iter().map(String::as_str).zip(self.cast.speaker.iter().copied())
     }
@@ -75,14 +78,20 @@ impl Stage {
         self.cast().find(|(known, _)| *known == key).map(|(_, group)| self.owner(group))
     }
 
-    /// These groups of the stage in words: their keys, and how many more there are for which they speak.
+    /// Returns the display name of a configured group.
+    pub fn label_of(&self, key: &str) -> Option<&str> {
+        self.cast.labels.get(key).map(String::as_str)
+    }
+
+    /// Lists the groups that these simulated groups represent, abbreviated if there are many.
     pub fn names(&self, groups: &[usize]) -> String {
-        let keys: Vec<&str> = groups.iter().flat_map(|group| self.keys_of(*group)).collect();
-        match keys.split_at_checked(FEW) {
+        let keys = groups.iter().flat_map(|group| self.keys_of(*group));
+        let labels: Vec<&str> = keys.filter_map(|key| self.label_of(key)).collect();
+        match labels.split_at_checked(FEW) {
             Some((_, more)) if !more.is_empty() => {
-                format!("{} and {} more like it", keys[0], keys.len() - 1)
+                format!("{} and {} similar groups", labels[0], labels.len() - 1)
             }
-            _ => keys.join(", "),
+            _ => labels.join(", "),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The protection level, derived from what the single faults did, and what would raise it.
-//! Not here: showing it; the rule that `check` and `status` use instead (systole-core).
+//! Derives the protection level from the simulated single faults, and finds a change that raises it. `check` and
+//! `status` use the rule in systole-core instead.
 
 use super::catalogue::{Incident, Kind};
 use super::telling::span;
@@ -12,33 +12,33 @@ use systole_config::level as text;
 use systole_core::LinkName;
 use systole_core::level::spare_link;
 
-/// How far the address is safe from two owners.
+/// How well a cluster is protected against split brain and data loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
     /// 0 to 4.
     pub number: u8,
-    /// It is a pair without a third voice.
+    /// The cluster has two nodes and no witness, and its level is below 3.
     pub lacks_witness: bool,
-    /// What the number means.
+    /// The meaning of the number.
     pub means: &'static str,
-    /// The worst single fault that keeps the level from being higher, by its name.
+    /// The name of the worst single fault that limits the level.
     pub fault: Option<String>,
-    /// Why it is not higher, in a sentence.
+    /// The reason why the level is not higher.
     pub because: String,
 }
 
-/// What raises the level, and the level that was found with it.
+/// A configuration change that raises the level, and the resulting level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Proposal {
-    /// To be added to ha.cf on all nodes, with the cable.
+    /// The ha.cf line for an additional link.
     pub line: Option<String>,
-    /// Addresses are to expire, which they do not now.
+    /// Address expiry must be switched on.
     pub expire: bool,
     pub level: u8,
 }
 
 impl Level {
-    /// What follows from single incidents on a plan.
+    /// Derives the level from the results of single incidents.
     pub fn of(plan: &Plan, rows: &[Row]) -> Level {
         let worst = |kinds: &[Kind]| {
             let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.two_masters());
@@ -62,10 +62,10 @@ impl Level {
 fn lost_writes(plan: &Plan, rows: &[Row]) -> Option<String> {
     let lost = |row: &Row| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
     let (row, group) = rows.iter().find_map(|row| Some((row, lost(row)?)))?;
-    Some(format!("when {}, {} loses committed writes", row.incident.what, plan.groups()[group].key))
+    Some(format!("when {}, {} loses committed writes", row.incident.what, plan.groups()[group].label()))
 }
 
-/// Those that are played first: where one of them makes two owners, the others do not matter.
+/// Link faults are simulated first: if one of them causes a split brain, the level is 0 whatever the others do.
 fn is_of_a_path(incident: &Incident) -> bool {
     matches!(incident.kind, Kind::Path | Kind::Unwatched)
 }
@@ -73,15 +73,15 @@ fn is_of_a_path(incident: &Incident) -> bool {
 fn blame(plan: &Plan, row: &Row) -> String {
     let longest = |group: &usize| row.of_group(*group).map(|course| course.doubled_ms).max();
     let group = (0..plan.groups().len()).max_by_key(longest).unwrap_or(0);
-    let key = plan.groups().get(group).map_or("", |group| group.key.as_str());
-    let who = if plan.count() == 2 { "both nodes hold" } else { "several nodes hold" };
+    let label = plan.groups().get(group).map_or("", |group| group.label());
+    let who = if plan.count() == 2 { "both nodes" } else { "several nodes" };
     let held = row.of_group(group).any(|course| matches!(course.lasting, Stands::Doubled(_)));
-    let long = if held { "until it is mended".to_owned() } else { format!("for {}", span(row.doubled_ms())) };
-    format!("when {}, {who} {key} {long}", row.incident.what)
+    let long = if held { "until the fault is fixed".to_owned() } else { format!("for {}", span(row.doubled_ms())) };
+    format!("when {}, {label} is active on {who} {long}", row.incident.what)
 }
 
 impl Stage {
-    /// The level with its reason. Other faults are not played when a path is guilty already.
+    /// Returns the level with its reason. Skips the other faults if a link fault causes a split brain.
     pub fn level(&self, jobs: usize) -> Level {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
         let mut rows = self.singles(paths, jobs, |_, _| {});
@@ -91,7 +91,7 @@ impl Stage {
         Level::of(self.plan(), &rows)
     }
 
-    /// The number alone, as quickly as it can be had: nothing more is played once it is sure, and lost writes are not looked for.
+    /// Returns only the number of the level. Stops at the first split brain, and does not check for lost writes.
     pub fn level_number(&self, jobs: usize) -> u8 {
         let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
         let (splits, others): (Vec<Incident>, Vec<Incident>) = others.into_iter().partition(|i| i.kind == Kind::Split);
@@ -119,7 +119,8 @@ impl Stage {
     }
 }
 
-/// What to change where a path decides, tried out: the least that helps. None where nothing of today's files would.
+/// Finds, by simulation, the smallest change that raises level 0. Returns `None` at other levels, or if no change
+/// helps.
 ///
 /// # Errors
 /// As [`Stage::set`].
@@ -146,7 +147,8 @@ pub fn proposal(plan: &Plan, level: &Level, jobs: usize) -> Result<Option<Propos
     Ok(None)
 }
 
-/// The line that adds a second network, which rented machines can have too, and its link.
+/// Returns the ha.cf line and the link for a second network. Unlike a serial link, that is available on rented servers
+/// too.
 pub(super) fn another_medium(plan: &Plan) -> (String, (LinkName, Medium)) {
     let link = spare_link(&plan.links.iter().map(|(link, _)| link.clone()).collect::<Vec<_>>());
     (text::line(&link), (link, Medium::Lan))

@@ -1,5 +1,4 @@
-//! Every pair of incidents: at once, and either a while after the other.
-//! Not here: one run (trial.rs).
+//! Simulates every pair of incidents: at the same time, and one after the other in both orders.
 
 use super::catalogue::Kind;
 use super::trial::{self, Course, Row};
@@ -8,37 +7,37 @@ use crate::clock::MS;
 use crate::run::nanos;
 use crate::script::Step;
 
-/// Two incidents, and the worst that came of them in any order.
+/// Two incidents, and their worst result in any order.
 #[derive(Debug, Clone)]
 pub struct Pair {
-    /// Places in the catalogue, in the order of that worst run.
+    /// The catalogue index of the incident that came first in the worst run.
     pub first: usize,
     pub second: usize,
     /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
-    /// The worst course of any group, and the group.
+    /// The worst outcome of any group.
     pub course: Course,
     pub group: usize,
-    /// One of both makes two masters by itself.
+    /// One of the two incidents causes a split brain by itself.
     pub expected: bool,
 }
 
-/// All pairs in a few numbers.
+/// Counts of pairs by result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Summary {
     pub pairs: usize,
-    /// Two masters, in the worst order of events.
+    /// Pairs that cause a split brain in their worst order.
     pub two_masters: usize,
-    /// Of those: neither does so by itself.
+    /// Pairs that cause a split brain although neither fault does so alone.
     pub only_together: usize,
-    /// Nobody serves a group while both last, and no two masters.
+    /// Pairs without a split brain that leave a group down while both faults last.
     pub dark: usize,
-    /// Of those: a machine could have served it.
+    /// Pairs that leave a group down although a node could have run it.
     pub needlessly: usize,
 }
 
 impl Summary {
-    /// Counts.
+    /// Counts the pairs by result.
     pub fn of(pairs: &[Pair]) -> Summary {
         let two: Vec<&Pair> = pairs.iter().filter(|pair| pair.two_masters()).collect();
         Summary {
@@ -52,19 +51,20 @@ impl Summary {
 }
 
 impl Pair {
-    /// Several masters, not just a hand-over?
+    /// Did several nodes hold the group for longer than a handover takes?
     pub fn two_masters(&self) -> bool {
         self.course.doubled_ms > TWO_MASTERS_MS
     }
 
-    /// Nobody serves the group while both last?
+    /// Is the group down while both faults last?
     pub fn dark(&self) -> bool {
         self.course.lasting == trial::Stands::Nowhere
     }
 }
 
 impl Stage {
-    /// Every pair of these incidents that are not two already, the worst first. `progress` hears how many of how many are done.
+    /// Simulates every pair of these incidents, and returns the worst first. Skips incidents that already consist of
+    /// two faults. `progress` receives the number done and the total.
     pub fn pairs(&self, rows: &[Row], jobs: usize, progress: impl Fn(usize, usize)) -> Vec<Pair> {
         let one: Vec<usize> = (0..rows.len()).filter(|n| rows[*n].incident.kind != Kind::Unwatched).collect();
         let all: Vec<(usize, usize)> =
@@ -82,7 +82,7 @@ impl Stage {
         [0, dead / 2, unnoticed + dead + 5000]
     }
 
-    /// The worst of: at once, and either one before the cluster has noticed the other, and after it has answered it.
+    /// Simulates two incidents with each gap and in both orders, and returns the worst result.
     fn pair(&self, rows: &[Row], a: usize, b: usize) -> Option<Pair> {
         let [_, before, after] = self.gaps_ms();
         let orders = [(a, b, 0), (a, b, before), (b, a, before), (a, b, after), (b, a, after)];

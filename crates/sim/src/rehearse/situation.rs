@@ -1,22 +1,21 @@
-//! A situation in somebody's own words: names of the catalogue or acts of a script, joined by `and`.
-//! Not here: the words of one act (script/text.rs).
+//! Parses the arguments of `systole plan`: catalogue names or script actions, joined by `and`.
 
 use super::Stage;
-use crate::script::{Step, read};
+use crate::script::{ScriptError, Step, read};
 
 impl Stage {
-    /// Reads `unplug alpha eth0 and after 5 kill-heart alpha`: its name, and its acts.
+    /// Parses text such as `unplug alpha eth0 and after 5 kill-heart alpha` into a name and actions.
     ///
     /// # Errors
-    /// What is not understood, and which words there are.
-    pub fn read(&self, words: &str) -> Result<(String, Vec<Step>), String> {
+    /// The text is empty, or a part of it is invalid.
+    pub fn read(&self, words: &str) -> Result<(String, Vec<Step>), ScriptError> {
         let known = self.catalogue();
         let words: Vec<&str> = words.split_whitespace().collect();
         let (mut acts, mut at_ms) = (Vec::new(), 0);
         for part in words.split(|word| *word == "and") {
             let part = match part {
                 ["after", span, rest @ ..] => {
-                    at_ms += milliseconds(span).ok_or_else(|| format!("{span} is no time in seconds"))?;
+                    at_ms += milliseconds(span).ok_or_else(|| ScriptError::Time((*span).into()))?;
                     rest
                 }
                 all => all,
@@ -31,14 +30,14 @@ impl Stage {
             acts.extend(found.into_iter().map(|step| Step { at_ms: at_ms + step.at_ms, ..step }));
         }
         if acts.is_empty() {
-            return Err("no fault is named".into());
+            return Err(ScriptError::Empty);
         }
         acts.sort_by_key(|step| step.at_ms);
         Ok((words.join(" "), acts))
     }
 }
 
-/// What people type without the word `ask`.
+/// Expands the short form of an operator command, which omits `ask`.
 fn short(words: &[&str]) -> Option<String> {
     match *words {
         ["standby", node] => Some(format!("ask {node} standby all")),

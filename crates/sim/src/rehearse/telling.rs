@@ -1,40 +1,39 @@
-//! A course in words for people: what happens while it lasts, and what happens when it is mended.
-//! Not here: tables.
+//! Describes the outcome for a group: what happens during the fault, and after its repair.
 
 use super::trial::{Course, Stands};
 use crate::plan::Plan;
 
-/// `dracofeu takes over; nico takes it back`.
+/// Describes an outcome, for example `beta takes over; fails back to alpha`.
 pub fn sentence(plan: &Plan, course: &Course) -> String {
     let name = |node: usize| plan.name(node).as_str();
     let mut words = match (course.before, course.lasting) {
-        (_, Stands::Doubled(2)) => "both nodes hold it until it is mended".to_owned(),
-        (_, Stands::Doubled(many)) => format!("{many} nodes hold it until it is mended"),
-        (_, Stands::Nowhere) => "nobody serves it until it is mended".to_owned(),
+        (_, Stands::Doubled(2)) => "active on both nodes until fixed".to_owned(),
+        (_, Stands::Doubled(many)) => format!("active on {many} nodes until fixed"),
+        (_, Stands::Nowhere) => "down until fixed".to_owned(),
         (Stands::On(before), Stands::On(node)) if node != before => format!("{} takes over", name(node)),
         (_, Stands::On(node)) if course.moves == 2 && plan.count() == 2 => {
-            format!("{} takes over; {} takes it back", name(1 - node.min(1)), name(node))
+            format!("{} takes over; fails back to {}", name(1 - node.min(1)), name(node))
         }
-        (_, Stands::On(node)) if course.moves > 1 => format!("it moves {} times, back to {}", course.moves, name(node)),
-        (_, Stands::On(node)) if course.outage_ms > 0 => format!("{} serves again", name(node)),
-        (_, Stands::On(node)) => format!("{} serves on", name(node)),
+        (_, Stands::On(node)) if course.moves > 1 => format!("moves {} times and ends on {}", course.moves, name(node)),
+        (_, Stands::On(node)) if course.outage_ms > 0 => format!("{} recovers", name(node)),
+        (_, Stands::On(node)) => format!("{} stays active", name(node)),
     };
     match course.after {
-        _ if course.cleanup => words.push_str("; then only after systole cleanup"),
-        Stands::Nowhere => words.push_str("; and nobody after that"),
-        Stands::Doubled(_) => words.push_str("; and both after that"),
+        _ if course.cleanup => words.push_str("; then needs `systole cleanup`"),
+        Stands::Nowhere => words.push_str("; down after the fix"),
+        Stands::Doubled(_) => words.push_str("; split brain after the fix"),
         Stands::On(node) => match course.lasting {
             Stands::On(lasting) if lasting == node => {}
             Stands::On(_) if course.before == course.after => {
-                words.push_str(&format!("; {} takes it back", name(node)))
+                words.push_str(&format!("; fails back to {}", name(node)))
             }
-            _ => words.push_str(&format!("; then {}", name(node))),
+            _ => words.push_str(&format!("; then runs on {}", name(node))),
         },
     }
     words
 }
 
-/// Milliseconds as `0 s`, `0.05 s`, `9.8 s` or `25 s`.
+/// Formats milliseconds as `0 s`, `0.05 s`, `9.8 s` or `125 s`.
 pub fn span(ms: u64) -> String {
     match ms {
         0 => "0 s".to_owned(),

@@ -1,4 +1,4 @@
-//! The tutorial's cluster rehearsed, and what must come of it.
+//! Rehearses the tutorial's cluster and checks the results.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -26,8 +26,7 @@ fn no_single_fault_of_the_tutorial_makes_two_masters() {
     let rows = stage.singles(stage.catalogue(), 2, |_, _| {});
     let level = Level::of(stage.plan(), &rows);
     assert_eq!((level.number, level.fault.as_deref()), (2, None), "{level:?}");
-    // A node that is silent behind a dead switch or a router is of no use to anybody; else somebody
-    // serves.
+    // Only a dead switch cuts both nodes off from the clients.
     let dark: Vec<&str> = rows.iter().filter(|r| r.dark()).map(|r| r.incident.name.as_str()).collect();
     assert_eq!(dark, ["switch eth0"]);
     assert_eq!(stage.level_number(2), level.number, "the quick way says the same");
@@ -40,13 +39,16 @@ fn figures_are_those_of_a_pair() {
     let rows =
         some(&stage, &["power-cut nico.test.local", "unplug nico.test.local eth0", "silent /dev/ttyS0", "switch eth0"]);
     let told: Vec<String> = rows.iter().map(|row| sentence(stage.plan(), row.worst(0).unwrap())).collect();
-    let back = "dracofeu takes over; nico.test.local takes it back";
-    let dark = "nobody serves it until it is mended; then nico.test.local";
-    assert_eq!(told, [back, back, "nico.test.local serves on", dark]);
+    let back = "dracofeu takes over; fails back to nico.test.local";
+    let dark = "down until fixed; then runs on nico.test.local";
+    assert_eq!(told, [back, back, "nico.test.local stays active", dark]);
     let (_, power) = rows[0].outage_ms(0);
-    assert!((200..=800).contains(&power), "the null-modem tells it, and Apache takes its time: {power}");
+    assert!(
+        (200..=800).contains(&power),
+        "the serial link detects the power failure, and Apache takes time to start: {power}"
+    );
     let (_, cable) = rows[1].outage_ms(0);
-    assert!((1..1500).contains(&cable), "a pulled cable is told over the other medium: {cable}");
+    assert!((1..1500).contains(&cable), "a lost carrier is reported over the other link: {cable}");
     assert_eq!(rows[2].outage_ms(0), (0, 0));
     assert!(rows[3].dark() && !rows[3].two_masters());
 }
@@ -67,7 +69,7 @@ fn one_medium_is_level_0_and_a_second_network_is_what_helps() {
     }
 }
 
-/// The usual form of an address names no interface. What a cut cable does is the same.
+/// An address usually names no interface. A link failure must have the same effect as if it did.
 #[test]
 fn an_address_without_an_interface_is_where_the_clients_are() {
     let ha_cf = HA_CF.replace("serial /dev/ttyS0\n", "");
@@ -81,10 +83,10 @@ fn an_address_that_stays_when_its_daemon_dies_costs_a_level() {
     let stays = stage(&format!("{HA_CF}#@ expire off\n"));
     let rows = stays.singles(stays.catalogue(), 2, |_, _| {});
     let guilty = |kind| rows.iter().find(|row| row.incident.kind == kind && row.two_masters());
-    assert!(guilty(Kind::Path).is_none(), "while its daemon lives a path does no harm");
+    assert!(guilty(Kind::Path).is_none(), "a link failure is harmless while the daemon runs");
     let level = Level::of(stays.plan(), &rows);
     assert_eq!((level.number, level.fault.as_deref()), (0, guilty(Kind::Unwatched).map(|row| &*row.incident.name)));
-    assert!(level.because.starts_with("when nothing passes on eth0 after both processes of nico"), "{level:?}");
+    assert!(level.because.starts_with("when eth0 drops all traffic after the daemon on nico"), "{level:?}");
     let raise = |ha_cf: &str| {
         let stage = stage(ha_cf);
         proposal(stage.plan(), &stage.level(2), 2).unwrap().unwrap()
@@ -112,10 +114,10 @@ fn a_machine_that_stands_still_serves_nobody_and_holds_nothing() {
         &stage,
         &["freeze nico.test.local for 5", "freeze nico.test.local for 25", "pause nico.test.local for 25"],
     );
-    assert!((400..=2000).contains(&rows[0].outage_ms(0).1), "its kernel stands still too, so its pulse stops");
-    // A machine that was stopped from outside is not told, so it answers until it hears the other one.
+    assert!((400..=2000).contains(&rows[0].outage_ms(0).1), "a frozen kernel fails the host probe");
+    // A frozen VM does not know that it was frozen, so it keeps the address until it receives a heartbeat.
     let doubled = rows[1].doubled_ms();
-    assert!((1..=300).contains(&doubled), "it lets go with the next beat that it hears: {doubled}");
+    assert!((1..=300).contains(&doubled), "the next heartbeat ends the split brain: {doubled}");
     let hangs = rows[2].worst(0).unwrap();
     assert!(
         !rows[2].two_masters() && hangs.moves == 2,
@@ -123,8 +125,8 @@ fn a_machine_that_stands_still_serves_nobody_and_holds_nothing() {
     );
 }
 
-/// Whatever of the catalogue happens while somebody works in peace: at the end of it each group has the owner that it would
-/// have without, or none where nobody could be.
+/// Whichever fault occurs during maintenance, each group runs afterwards, unless that fault also stops it without
+/// maintenance.
 #[test]
 fn a_maintenance_ends_by_itself_under_every_fault_and_leaves_no_group_without_an_owner() {
     const PEACE_MS: u64 = 60_000;
@@ -157,7 +159,7 @@ fn a_situation_is_read_and_told() {
     let told: Vec<String> =
         stage.timeline(&acts).lines.into_iter().map(|(_, who, what)| format!("{who} {what}")).collect();
     assert!(told.iter().any(|line| line == "* power-cut dracofeu"), "{told:?}");
-    assert!(told.iter().any(|line| line.starts_with("= 192.168.1.236: dracofeu serves it")), "{told:?}");
+    assert!(told.iter().any(|line| line.starts_with("= 192.168.1.236: runs on dracofeu")), "{told:?}");
     assert!(stage.situation(name, acts).dark());
     for wrong in ["", "explode nico.test.local", "power-cut nobody", "after x power-cut dracofeu"] {
         assert!(stage.read(wrong).is_err(), "{wrong}");

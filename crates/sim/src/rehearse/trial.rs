@@ -1,6 +1,5 @@
-//! One run of a rehearsal: acts on a quiet cluster, a time in which what they broke stays broken, then everything is
-//! mended. What was true of each group meanwhile.
-//! Not here: which acts (catalogue.rs, pairs.rs), and words for it (telling.rs).
+//! One run of a rehearsal: injects faults into a healthy cluster, waits, repairs everything, and measures the effect on
+//! each group.
 
 use super::TWO_MASTERS_MS;
 use super::catalogue::Incident;
@@ -13,12 +12,12 @@ use crate::world::World;
 use std::time::Duration;
 use systole_core::Ask;
 
-/// Runs of each single incident: it begins at different moments between two beats, and agents take different times.
+/// The number of runs of each single incident. They differ in the phase of the heartbeats and in the durations of
+/// agents.
 pub(crate) const DICE: u64 = 5;
-/// The time from the verdicts until every move is over: the usual times of the agents in a row, and a margin.
+/// The time from detecting a failure until every move is over: the usual durations of the agents, plus a margin.
 const MOVED_NS: u64 = 8 * SECOND;
-/// The same where an agent hangs or fails, with its limit and the pause before a new start, and where a daemon is restarted in
-/// good order, which others wait for.
+/// Replaces `MOVED_NS` if the cluster must wait for an agent's timeout, a retry delay, or a clean restart of a daemon.
 const SLOW_NS: u64 = 30 * SECOND;
 /// Random frame loss cannot be skipped like idle time, so it lasts for at most this many heartbeats: a minute at
 /// `#@ profile fast`.
@@ -26,43 +25,43 @@ pub(super) const LOSSY_BEATS_ALONE: u32 = 6000;
 /// The limit in a pair of faults, of which there are many more: a minute at the default profile.
 pub(super) const LOSSY_BEATS_IN_PAIR: u32 = 300;
 
-/// Where a group is at some moment.
+/// Where a group runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stands {
-    /// One node serves it and no other has its address.
+    /// This node serves the group, and no other node has its address.
     On(usize),
-    /// Nobody serves it.
+    /// No node serves the group.
     Nowhere,
-    /// The number of nodes that have its address.
+    /// This many nodes have the group's address.
     Doubled(usize),
 }
 
-/// What became of one group in one run.
+/// The outcome of one run for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Course {
-    /// Where it ran before.
+    /// Where the group ran before the faults.
     pub before: Stands,
-    /// While everything that was broken was still broken.
+    /// Where the group ran just before the repair.
     pub lasting: Stands,
-    /// Nobody served it then, and a machine ran that clients reach and that starts services.
+    /// The group was down just before the repair, although a node that clients reach could have started it.
     pub idle_machine: bool,
-    /// After everything was mended, and after `systole cleanup` where that was needed.
+    /// Where the group ran after the repair, and after `systole cleanup` if that was needed.
     pub after: Stands,
-    /// For how long nobody served it until it was mended.
+    /// The downtime before the repair.
     pub outage_ms: u64,
-    /// For how long several nodes had its address, in the whole run.
+    /// The total time for which several nodes had the address.
     pub doubled_ms: u64,
-    /// Without service after everything was mended: the way back.
+    /// The downtime after the repair, such as during failback.
     pub back_ms: u64,
-    /// How often another node served it than before, until it was mended.
+    /// The number of moves to another node before the repair.
     pub moves: u32,
-    /// It was served again only when failures had been forgotten by hand.
+    /// The group ran again only after `systole cleanup`.
     pub cleanup: bool,
-    /// A write that its copy had confirmed was missing afterwards.
+    /// A committed write was lost.
     pub lost: bool,
 }
 
-/// One incident and all its runs, a course for each group in each.
+/// An incident and its runs. Each run has one outcome for each group.
 #[derive(Debug, Clone)]
 pub struct Row {
     pub incident: Incident,
@@ -77,27 +76,27 @@ pub(super) struct Watched {
 }
 
 impl Row {
-    /// The courses of one group.
+    /// Returns the outcomes of one group in all runs.
     pub fn of_group(&self, group: usize) -> impl Iterator<Item = &Course> {
         self.runs.iter().filter_map(move |run| run.get(group))
     }
 
-    /// The worst course of a group.
+    /// Returns the worst outcome of a group.
     pub fn worst(&self, group: usize) -> Option<&Course> {
         self.of_group(group).max_by_key(|course| course.badness())
     }
 
-    /// Longest time for which any group had several holders, in milliseconds.
+    /// Returns the longest time for which several nodes held any group.
     pub fn doubled_ms(&self) -> u64 {
         self.runs.iter().flatten().map(|course| course.doubled_ms).max().unwrap_or(0)
     }
 
-    /// Several masters, not just a hand-over?
+    /// Did several nodes hold a group for longer than a handover takes?
     pub fn two_masters(&self) -> bool {
         self.doubled_ms() > TWO_MASTERS_MS
     }
 
-    /// A group that is not served while it lasts?
+    /// Is any group down while the incident lasts?
     pub fn dark(&self) -> bool {
         self.runs.iter().flatten().any(|course| course.lasting == Stands::Nowhere)
     }
@@ -109,14 +108,15 @@ impl Row {
         (all.get(all.len() / 2).copied().unwrap_or(0), all.last().copied().unwrap_or(0))
     }
 
-    /// The worse one is the greater.
+    /// Returns a sort key that is greater for a worse result.
     pub fn badness(&self) -> (bool, u64, bool, u64) {
         self.runs.iter().flatten().map(Course::badness).max().unwrap_or_default()
     }
 }
 
 impl Course {
-    /// The worse one is the greater: two masters, then no service, then how long.
+    /// Returns a sort key that is greater for a worse outcome: split brain first, then lasting downtime, then the
+    /// length of the outage.
     pub fn badness(&self) -> (bool, u64, bool, u64) {
         let two = self.doubled_ms > TWO_MASTERS_MS;
         (two, if two { self.doubled_ms } else { 0 }, self.lasting == Stands::Nowhere, self.outage_ms)
@@ -140,12 +140,13 @@ pub(super) fn limit_loss(acts: &[Step], keepalive: Duration, beats: u32) -> Vec<
     acts
 }
 
-/// Plays acts on a copy of a quiet world; a course for each group. `lasts_ms`: it is over by itself then.
+/// Plays actions on a clone of a healthy world, and returns the outcome for each group. The faults end by themselves
+/// after `lasts_ms`.
 pub(crate) fn play(quiet: &World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
     play_on(&mut quiet.clone(), acts, lasts_ms, die)
 }
 
-/// Plays acts on the world itself.
+/// Plays actions like `play`, without cloning the world.
 pub(super) fn play_on(world: &mut World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
     (world.random, world.durations) = (Random::new(die), Some(Random::new(!die)));
     world.records = acts.iter().any(|step| uses_recordings(&step.act));
@@ -175,7 +176,7 @@ fn inject(world: &mut World, acts: &[Step], lasts_ms: Option<u64>) -> Vec<Stands
         world.note_standing();
     }
     let over = lasts_ms.map_or(0, |ms| (begun + ms * MS).saturating_sub(world.now) + dead + 10 * SECOND);
-    // Of two faults the second one may leave a machine that starts alone, which waits for initdead.
+    // Two faults may leave a node that boots without its peer, and so waits for initdead.
     let alone = if acts.len() > 1 { nanos(timing.initdead()) + dead } else { 0 };
     world.pass(alone + over.max(2 * dead + answered_ns(acts)));
     before
@@ -237,13 +238,13 @@ fn uses_recordings(act: &Act) -> bool {
     )
 }
 
-/// What a cluster needs beyond its verdicts to answer such acts.
+/// Returns the time that a cluster needs to react to these actions once it has detected them.
 fn answered_ns(acts: &[Step]) -> u64 {
     let slow = |step: &Step| matches!(step.act, Act::Trouble { trouble: Trouble::Agent { .. }, .. } | Act::Ask { .. });
     if acts.iter().any(slow) { SLOW_NS } else { MOVED_NS }
 }
 
-/// Where a group is now.
+/// Returns where a group currently runs.
 pub(crate) fn stands(world: &World, group: usize) -> Stands {
     let standing = world.standing(group);
     match (standing.holders.len(), standing.servers.first()) {

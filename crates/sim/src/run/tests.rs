@@ -1,4 +1,4 @@
-//! Seeds: the same one gives the same story, and the first of them break nothing.
+//! Seeds are reproducible, and the first few violate no invariant.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{run, run_interruption, run_ready};

@@ -1,11 +1,10 @@
-//! Lines that a story gets only when it asks for them, by `show TOPIC` or `ask NODE status`.
-//! Not here: the lines that every story gets (telling.rs).
+//! Optional timeline lines, which a story requests with `show TOPIC` or `ask NODE status`.
 
 use crate::chronicle::What;
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{Answer, Elsewhere, Event, NodeName, Status};
 
-/// What can follow `show`.
+/// The arguments of `show`.
 pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "probes", "rules"];
 
 /// The lines for one entry of the chronicle.
@@ -26,13 +25,13 @@ pub(super) fn lines(what: &What, shown: &[String]) -> Vec<String> {
 fn event(event: &Event) -> Option<(&'static str, String)> {
     Some(match event {
         Event::LinkDead { node, link } => ("links", format!("link {} to {node} is dead", link.0)),
-        Event::LateBeat { node, .. } => ("links", format!("a beat of {node} is late")),
-        Event::Maintenance { step, elsewhere: false, .. } => ("maintenance", format!("tells of maintenance: {step:?}")),
+        Event::LateBeat { node, .. } => ("links", format!("late heartbeat from {node}")),
+        Event::Maintenance { step, elsewhere: false, .. } => ("maintenance", format!("maintenance: {step:?}")),
         Event::PingDead { node } => ("pings", format!("ping node {node} is dead")),
-        Event::Wire { wire, .. } => ("probes", format!("asked for the address: {wire:?}")),
-        Event::Rule { rule, why } => ("rules", format!("follows {rule:?}: {why}")),
-        Event::StandsBack { over: false } => ("rules", "stands back".to_owned()),
-        Event::StandsBack { over: true } => ("rules", "stands back no longer".to_owned()),
+        Event::Wire { wire, .. } => ("probes", format!("ARP probe: {wire:?}")),
+        Event::Rule { rule, why } => ("rules", format!("quorum rule {rule:?}: {why}")),
+        Event::StandsBack { over: false } => ("rules", "no quorum: removes its addresses".to_owned()),
+        Event::StandsBack { over: true } => ("rules", "has quorum again: restores its addresses".to_owned()),
         _ => return None,
     })
 }
@@ -66,8 +65,8 @@ fn group(group: &GroupStatus) -> String {
 
 fn peer(peer: &NodeStatus) -> String {
     let mut parts = vec![format!("{} is {:?}", peer.name, peer.state)];
-    parts.extend((peer.hears_us == Some(false)).then(|| "does not hear us".to_owned()));
-    // Without their fields, which hold ages.
+    parts.extend((peer.hears_us == Some(false)).then(|| "does not receive our heartbeats".to_owned()));
+    // Omit the fields, whose ages depend on timing.
     parts.extend(peer.named.iter().filter_map(|named| format!("{named:?}").split(' ').next().map(str::to_owned)));
     parts.extend(peer.silence.iter().map(|it| format!("dead after {} ms ({:?})", it.verdict_ms, it.verdict)));
     parts.join(", ")

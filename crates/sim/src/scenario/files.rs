@@ -1,5 +1,4 @@
 //! The configuration of a scenario: its own files or the common ones, with the changes that its story makes.
-//! Not here: reading the configuration (plan/files.rs).
 
 use super::{Unplayable, text};
 use std::path::Path;

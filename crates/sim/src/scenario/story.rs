@@ -1,47 +1,46 @@
-//! The words of story.txt: what a user fears, a few lines about the world, and acts.
-//! Not here: the words of acts (script/text.rs).
+//! Parses story.txt: a description, settings of the simulated world, and actions. See script/text.rs for the actions.
 
 use super::details::TOPICS;
 use crate::plan::Plan;
-use crate::script::{Ending, Misread, Step, read as read_acts};
+use crate::script::{Ending, Misread, ScriptError, Step, read as read_acts};
 use crate::world::World;
 use systole_core::{Condition, Failback};
 
-/// A story that was read.
+/// A parsed story.txt.
 #[derive(Debug, Clone)]
 pub struct Story {
-    /// What a user would fear, and what must happen: the comment at the top.
+    /// The comment at the top, which describes the situation and the expected behaviour.
     pub title: String,
-    /// `dice 7`; of what is lost and damaged where there is loss and damage.
+    /// `dice 7`: the random seed for packet loss and corruption.
     pub dice: u64,
-    /// `old bob`: a Heartbeat runs there.
+    /// `old bob`: the nodes that run Heartbeat.
     pub old: Vec<usize>,
-    /// `already ada KEY`.
+    /// `already ada KEY`: resources that run before the daemon starts.
     pub already: Vec<Already>,
-    /// `show jobs links`.
+    /// `show jobs links`: the optional topics of the timeline.
     pub shown: Vec<String>,
     pub acts: Vec<Step>,
-    /// The acts as they are written, one each.
+    /// The source text of each action.
     pub lines: Vec<Line>,
     /// `end +30` after the last act, or `end mended`.
     pub ending: Ending,
-    /// `breaks S2`: a rule that cannot be kept here, by its name.
+    /// `breaks S2`: an invariant that this story is known to violate.
     pub breaks: Option<String>,
 }
 
-/// An act as it is written, without its time.
+/// The time and source text of an action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     pub at_ms: u64,
     pub words: String,
 }
 
-/// Something runs on a machine before the cluster does.
+/// A resource that runs on a node before the daemon starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Already {
     pub node: usize,
     pub group: usize,
-    /// Its address is up too; otherwise only a service runs, as one that is started at boot.
+    /// The service address is up too. Otherwise only the service runs, as if started at boot.
     pub address: bool,
 }
 
@@ -54,10 +53,10 @@ impl Already {
 }
 
 impl Story {
-    /// Reads a story; clocks that run wrong go into the plan.
+    /// Parses a story, and applies its settings to `plan`.
     ///
     /// # Errors
-    /// The first line that is not understood.
+    /// The first invalid line.
     pub fn read(text: &str, plan: &mut Plan) -> Result<Story, Misread> {
         let comments = text.lines().map_while(|line| line.strip_prefix('#'));
         let title = comments.map(str::trim).collect::<Vec<_>>().join(" ");
@@ -73,12 +72,12 @@ impl Story {
             breaks: None,
         };
         let mut ended = false;
-        // Lines of the world become empty ones, so that those of acts keep their numbers.
+        // Settings are replaced by empty lines, so that actions keep their line numbers.
         let mut rest = String::new();
         for (number, line) in text.lines().enumerate() {
             let line = line.split_once('#').map_or(line, |(before, _)| before).trim();
             let words: Vec<&str> = line.split_whitespace().collect();
-            let misread = |what: String| Misread { line: number + 1, what };
+            let misread = |what| Misread { line: number + 1, what };
             if story.about(&words, plan).map_err(misread)? {
                 ended |= words.first() == Some(&"end");
             } else {
@@ -88,13 +87,10 @@ impl Story {
         }
         let count = text.lines().count();
         if !ended {
-            return Err(Misread { line: count, what: "it has no end: end +30".into() });
+            return Err(Misread { line: count, what: ScriptError::MissingEnd });
         }
         if story.title.is_empty() {
-            return Err(Misread {
-                line: 1,
-                what: "it says nothing first: # what is feared, and what must happen".into(),
-            });
+            return Err(Misread { line: 1, what: ScriptError::MissingTitle });
         }
         story.acts = read_acts(&rest, plan)?;
         let written = rest.lines().filter_map(|line| line.split_once(char::is_whitespace));
@@ -105,23 +101,23 @@ impl Story {
         Ok(story)
     }
 
-    /// Takes a line about the world; false when it is none.
-    fn about(&mut self, words: &[&str], plan: &mut Plan) -> Result<bool, String> {
+    /// Applies a line that is a setting. Returns false for any other line.
+    fn about(&mut self, words: &[&str], plan: &mut Plan) -> Result<bool, ScriptError> {
         match *words {
-            ["dice", number] => self.dice = number.parse().map_err(|_| format!("{number} is no number"))?,
+            ["dice", number] => self.dice = number.parse().map_err(|_| ScriptError::Seed(number.into()))?,
             ["end", "mended"] => self.ending = Ending::Mended,
             ["end", span] => self.ending = Ending::After { ms: end_ms(span)? },
             ["old", node] => {
                 if plan.count() != 2 || plan.settings.iter().any(|s| s.failback == Failback::Legacy) {
-                    return Err("an old node is one of two, and not in legacy mode".into());
+                    return Err(ScriptError::LegacyPeerUnsupported);
                 }
                 self.old.push(place(node, plan)?);
             }
-            // They are in the plan already.
+            // These lines were applied when the configuration was read.
             ["ha.cf" | "haresources", ..] => {}
             ["show", ref topics @ ..] => {
                 if let Some(unknown) = topics.iter().find(|topic| !TOPICS.contains(topic)) {
-                    return Err(format!("{unknown} is none of {}", TOPICS.join(", ")));
+                    return Err(ScriptError::UnknownTopic((*unknown).into(), &TOPICS));
                 }
                 self.shown.extend(topics.iter().map(|topic| (*topic).to_owned()));
             }
@@ -143,7 +139,7 @@ impl Story {
             }
             ["learnt", span] => {
                 let ms = span.strip_suffix("ms").and_then(|ms| ms.parse().ok());
-                plan.worst_gap_ms = Some(ms.ok_or_else(|| format!("{span}: milliseconds are wanted, as 2050ms"))?);
+                plan.worst_gap_ms = Some(ms.ok_or_else(|| ScriptError::Milliseconds(span.into()))?);
             }
             ["copy", key] => plan.give_copy(group(key, plan)?, false),
             ["copy", key, "alone=yes"] => plan.give_copy(group(key, plan)?, true),
@@ -164,27 +160,27 @@ impl Story {
     }
 }
 
-fn already(node: &str, key: &str, address: bool, plan: &Plan) -> Result<Already, String> {
+fn already(node: &str, key: &str, address: bool, plan: &Plan) -> Result<Already, ScriptError> {
     Ok(Already { group: group(key, plan)?, node: place(node, plan)?, address })
 }
 
-fn group(key: &str, plan: &Plan) -> Result<usize, String> {
-    plan.groups().iter().position(|g| g.key == key).ok_or_else(|| format!("{key} is no group of this cluster"))
+fn group(key: &str, plan: &Plan) -> Result<usize, ScriptError> {
+    plan.groups().iter().position(|g| g.key == key).ok_or_else(|| ScriptError::UnknownGroup(key.into()))
 }
 
-fn place(name: &str, plan: &Plan) -> Result<usize, String> {
+fn place(name: &str, plan: &Plan) -> Result<usize, ScriptError> {
     let found = plan.settings.iter().position(|s| s.me.as_str() == name);
-    found.ok_or_else(|| format!("{name} is no node of this cluster"))
+    found.ok_or_else(|| ScriptError::UnknownNode(name.into()))
 }
 
-fn end_ms(span: &str) -> Result<u64, String> {
+fn end_ms(span: &str) -> Result<u64, ScriptError> {
     let seconds: Option<u64> = span.strip_prefix('+').and_then(|s| s.parse().ok());
-    seconds.map(|s| s * 1000).ok_or_else(|| format!("{span}: it is +30 (seconds after the last act) or mended"))
+    seconds.map(|s| s * 1000).ok_or_else(|| ScriptError::End(span.into()))
 }
 
-/// `+0.5%` or `-1%`: at most three decimals.
-fn per_billion(percent: &str) -> Result<i64, String> {
-    let wrong = || format!("{percent} is no rate error: percent are wanted, as +0.5% or -1%");
+/// Parses a clock drift such as `+0.5%` or `-1%`, with at most three decimals.
+fn per_billion(percent: &str) -> Result<i64, ScriptError> {
+    let wrong = || ScriptError::ClockDrift(percent.into());
     let number = percent.strip_suffix('%').ok_or_else(wrong)?;
     let (number, sign) = match number.strip_prefix('-') {
         Some(number) => (number, -1),
@@ -196,6 +192,6 @@ fn per_billion(percent: &str) -> Result<i64, String> {
     if part.len() > 3 || whole > 5 { Err(wrong()) } else { Ok(sign * (whole * 1000 + thousandths) * 10_000) }
 }
 
-fn positive(word: &str) -> Result<u64, String> {
-    word.parse().ok().filter(|number| *number > 0).ok_or_else(|| format!("{word}: a whole number above 0 is wanted"))
+fn positive(word: &str) -> Result<u64, ScriptError> {
+    word.parse().ok().filter(|number| *number > 0).ok_or_else(|| ScriptError::NotPositive(word.into()))
 }

@@ -1,6 +1,7 @@
-//! What came of a story, in lines for a reviewer. Only what a change of decisions changes: names instead of numbers,
-//! tenths of a second, nothing of single beats and links.
-//! Not here: what happened (chronicle.rs).
+//! Renders the events of a run as the timeline of `expected.txt` and `systole plan`.
+//!
+//! The text must change only if a decision changes. So it uses names instead of indexes, rounds to tenths of a second,
+//! and omits single heartbeats and links.
 
 use super::{Line, Scenario, details};
 use crate::chronicle::{Chronicle, Standing, What};
@@ -10,9 +11,9 @@ use crate::plan::Plan;
 use std::fmt::Write as _;
 use systole_core::output::GroupChange;
 use systole_core::output::{CopyChange, FenceStep};
-use systole_core::{Answer, Event, Refusal};
+use systole_core::{Answer, Event, GroupSettings, Refusal};
 
-/// The whole of expected.txt.
+/// Renders the contents of expected.txt.
 pub(super) fn tell(scenario: &Scenario, chronicle: &Chronicle, end: u64, violation: Option<&Violation>) -> String {
     let teller = Teller { shown: &scenario.story.shown, ..Teller::new(&scenario.plan) };
     let mut text = String::new();
@@ -22,25 +23,26 @@ pub(super) fn tell(scenario: &Scenario, chronicle: &Chronicle, end: u64, violati
     text.push('\n');
     text.push_str(&teller.table(chronicle, end));
     let _ = match violation {
-        None => writeln!(text, "judge: no rule broken in {} s", tenths(end)),
-        // What it says more names groups by their numbers.
-        Some(violation) => writeln!(text, "judge: {:?} broken at {} s", violation.invariant, tenths(violation.at)),
+        None => writeln!(text, "oracle: no invariant broken in {} s", tenths(end)),
+        // Omit the details, which refer to groups by index.
+        Some(violation) => writeln!(text, "oracle: {:?} broken at {} s", violation.invariant, tenths(violation.at)),
     };
     text
 }
 
-/// The lines alone: time, who says it, and what.
+/// Returns the timeline without the summary table.
 pub(crate) fn lines(plan: &Plan, story: &[Line], chronicle: &Chronicle, end: u64) -> Vec<Told> {
     Teller::new(plan).lines(story, chronicle, end)
 }
 
-/// Seconds with one decimal: agents of stories take whole tenths, and everything else far less or far more.
+/// Formats seconds with one decimal. In scenarios, agents take whole tenths, and everything else takes far less or far
+/// more.
 fn tenths(ns: u64) -> String {
     let tenths = (ns + 50 * MS) / (100 * MS);
     format!("{}.{}", tenths / 10, tenths % 10)
 }
 
-/// The same for a span, of which a reader must see that there was one.
+/// Formats a duration, without rounding a short one to zero.
 fn span(ns: u64) -> String {
     match ns {
         0 => "0 s".into(),
@@ -57,17 +59,20 @@ struct Teller<'a> {
     shown: &'a [String],
 }
 
-/// A line: its time, who says it (a node, `*` the story, `=` the truth), and what.
+/// A line of the timeline: time, source and text. The source is a node, `*` for an action, or `=` for the actual state.
 pub(crate) type Told = (u64, String, String);
 
 impl<'a> Teller<'a> {
     fn new(plan: &'a Plan) -> Teller<'a> {
-        // IPaddr2::192.0.2.80/24/eth0 is 192.0.2.80.
+        // A group without a name or an address of its own goes by the last argument of its key.
         let short = |key: &str| {
             let argument = key.rsplit("::").next().unwrap_or(key);
             argument.split('/').next().unwrap_or(argument).to_owned()
         };
-        let groups = plan.groups().iter().map(|g| short(&g.key)).collect();
+        let name = |group: &GroupSettings| {
+            if group.label() == group.key { short(&group.key) } else { group.label().to_owned() }
+        };
+        let groups = plan.groups().iter().map(name).collect();
         let width = plan.settings.iter().map(|s| s.me.as_str().len()).max().unwrap_or(0);
         Teller { plan, groups, width, shown: &[] }
     }
@@ -83,11 +88,11 @@ impl<'a> Teller<'a> {
                 lines.push((
                     at + (seconds * SECOND as f64) as u64,
                     "*".into(),
-                    format!("(over: {})", self.short(what)),
+                    format!("(end of: {})", self.short(what)),
                 ));
             }
         }
-        // The judge may have stopped the run.
+        // A violated invariant may have ended the run early.
         lines.retain(|(at, ..)| *at <= end);
         let mut truths = vec![Truth::default(); self.groups.len()];
         for noted in &chronicle.noted {
@@ -103,7 +108,7 @@ impl<'a> Teller<'a> {
             let more = details::lines(&noted.what, self.shown).into_iter().map(|line| self.short(&line));
             lines.extend(what.into_iter().chain(more).map(|what| (noted.at, String::clone(&who), what)));
         }
-        // Stable: what the story does comes before what follows from it.
+        // The sort is stable, so an action stays ahead of its effects.
         lines.sort_by_key(|(at, ..)| *at);
         lines
     }
@@ -116,21 +121,25 @@ impl<'a> Teller<'a> {
         nodes.iter().map(|n| self.name(*n)).collect::<Vec<_>>().join(" and ")
     }
 
-    /// Groups by their short names.
+    /// Replaces each word that is a group key by the short name of that group.
     fn short(&self, text: &str) -> String {
-        let keys = self.plan.groups().iter().zip(&self.groups);
-        keys.fold(text.to_owned(), |text, (group, short)| text.replace(&group.key, short))
+        let words = text.split(' ').map(|word| {
+            let group = self.plan.groups().iter().position(|group| group.key == *word);
+            group.map_or(word, |group| self.groups[group].as_str())
+        });
+        words.collect::<Vec<_>>().join(" ")
     }
 
-    /// `192.0.2.80: bob serves it`.
+    /// Describes the actual state of a group: `192.0.2.80: runs on bob`.
     fn stands(&self, group: usize, now: &Standing, how: &str) -> String {
         let idle: Vec<usize> = now.holders.iter().copied().filter(|n| !now.servers.contains(n)).collect();
         let state = match (now.servers.as_slice(), idle.as_slice()) {
-            ([], []) => "nobody has it".into(),
-            ([], idle) => format!("{} has it, not serving", self.names(idle)),
-            ([one], []) => format!("{} serves it", self.name(*one)),
-            (servers, []) => format!("{} both serve it", self.names(servers)),
-            (servers, idle) => format!("{} serves it, {} has it too", self.names(servers), self.names(idle)),
+            ([], []) => "down, no node has the address".into(),
+            ([], idle) => format!("down, address still on {}", self.names(idle)),
+            ([one], []) => format!("runs on {}", self.name(*one)),
+            (servers @ [_, _], []) => format!("runs on both {}", self.names(servers)),
+            (servers, []) => format!("runs on {}", self.names(servers)),
+            (servers, idle) => format!("runs on {}, address also on {}", self.names(servers), self.names(idle)),
         };
         format!("{}: {state}{how}", self.groups[group])
     }
@@ -142,46 +151,55 @@ impl<'a> Teller<'a> {
                 format!("{verb} {}: {why}", self.short(key))
             }
             Event::BothHold { key, node, we_keep, .. } => {
-                let verdict = if *we_keep { "we keep it" } else { "it keeps it" };
-                format!("sees that {node} has {} too: {verdict}", self.short(key))
+                let verdict = if *we_keep { "this node keeps it" } else { "the peer keeps it" };
+                format!("split brain: {node} has {} too; {verdict}", self.short(key))
             }
             Event::Suspended { key, over: false } => format!("suspends {}", self.short(key)),
             Event::Suspended { key, over: true } => format!("resumes {}", self.short(key)),
             Event::HeldDown { key, node, crashes, for_ms, .. } => {
                 let (key, pause) = (self.short(key), span(for_ms * MS));
-                format!("{node} crashed {crashes} times with {key}: it goes back there after {pause} at the earliest")
+                format!("{node} crashed {crashes} times while running {key}: failback is delayed by at least {pause}")
             }
-            Event::PeerDead { node, silent_ms } => format!("{node} is dead, silent for {}", span(silent_ms * MS)),
+            Event::PeerDead { node, silent_ms } => format!("{node} is dead, no heartbeat for {}", span(silent_ms * MS)),
             Event::Copy { key, node, change, .. } => match change {
-                CopyChange::Began | CopyChange::Alone => format!("confirms writes of {} alone", self.short(key)),
-                CopyChange::Complete => format!("the copy of {} on {node} is complete", self.short(key)),
-                CopyChange::Overridden => format!("{node} has seized the right to {}", self.short(key)),
+                CopyChange::Began | CopyChange::Alone => {
+                    format!("commits writes of {} without its replica", self.short(key))
+                }
+                CopyChange::Complete => format!("the replica of {} on {node} is in sync", self.short(key)),
+                CopyChange::Overridden => format!("{node} has taken the write grant of {} by force", self.short(key)),
             },
-            Event::Fence { node, step: FenceStep::Shooting } => format!("switches {node} off"),
-            Event::Fence { node, step: FenceStep::Off } => format!("{node} is off"),
-            Event::Fence { node, step: FenceStep::Failed { why } } => format!("cannot switch {node} off: {why}"),
-            Event::PeerLeft { node } => format!("{node} has left"),
-            Event::PeerRestarted { node, .. } => format!("{node} was started anew"),
+            Event::Fence { node, step: FenceStep::Shooting } => format!("fences {node}"),
+            Event::Fence { node, step: FenceStep::Off } => format!("{node} is fenced"),
+            Event::Fence { node, step: FenceStep::Failed { why } } => format!("cannot fence {node}: {why}"),
+            Event::PeerLeft { node } => format!("{node} has shut down"),
+            Event::PeerRestarted { node, .. } => format!("{node} has restarted"),
             Event::PeerRestarting { node, within_ms: Some(ms) } => {
-                format!("{node} is being restarted, and is waited for: {}", span(ms * MS))
+                format!("{node} is restarting; waiting up to {}", span(ms * MS))
             }
-            Event::PeerRestarting { node, within_ms: None } => format!("{node} is not restarted after all"),
-            Event::PeerReturned { node } => format!("{node} is heard again"),
-            Event::PeerRefused { node, why: Refusal::Key, .. } => format!("{node} speaks with another key"),
-            Event::PeerRefused { node, why: Refusal::Version, .. } => format!("{node} speaks another version"),
-            Event::PeerDeaf { node, deaf: true } => format!("{node} does not hear us"),
-            Event::PeerDeaf { node, deaf: false } => format!("{node} hears us again"),
-            Event::ConfigurationDiffers { node } => format!("the files of {node} differ from ours"),
-            Event::OldGeneration { node, .. } => format!("refuses frames of an older life of {node}"),
-            Event::GenerationRaised { .. } => "jumps past a newer life of itself that another node knows".into(),
-            Event::Stalled { for_ms } => format!("did not run for {}", span(for_ms * MS)),
-            Event::HandsDown => "its hands are gone".into(),
-            Event::ShutdownDone => "has ended in good order".into(),
+            Event::PeerRestarting { node, within_ms: None } => format!("{node} has cancelled its restart"),
+            Event::PeerReturned { node } => format!("{node} is reachable again"),
+            Event::PeerRefused { node, why: Refusal::Key, .. } => format!("{node} uses a different key"),
+            Event::PeerRefused { node, why: Refusal::Version, .. } => {
+                format!("{node} uses an incompatible protocol version")
+            }
+            Event::PeerDeaf { node, deaf: true } => format!("{node} does not receive this node's heartbeats"),
+            Event::PeerDeaf { node, deaf: false } => format!("{node} receives this node's heartbeats again"),
+            Event::ConfigurationDiffers { node } => format!("{node} has a different configuration"),
+            Event::OldGeneration { node, .. } => {
+                format!("rejects messages from an earlier run of the daemon on {node}")
+            }
+            Event::GenerationRaised { .. } => {
+                "raises its generation number, because a peer remembers a higher one".into()
+            }
+            Event::Stalled { for_ms } => format!("daemon stalled for {}", span(for_ms * MS)),
+            Event::HandsDown => "hands process died".into(),
+            Event::ShutdownDone => "daemon stopped cleanly".into(),
             Event::ShutdownIncomplete { left } => {
-                format!("has ended, and could not stop {}", self.short(&left.join(", ")))
+                let left: Vec<String> = left.iter().map(|key| self.short(key)).collect();
+                format!("daemon stopped, but could not stop {}", left.join(", "))
             }
             Event::Standby { from, hold, step, .. } => format!("standby of {from} [{}]: {step:?}", hold.as_str()),
-            // Beats, links, packets, media and cables: the story says what was done to them.
+            // Omit events about heartbeats and links: the actions already show what was done to them.
             _ => return None,
         })
     }
@@ -189,13 +207,13 @@ impl<'a> Teller<'a> {
     fn answer(&self, answer: &Answer) -> Option<String> {
         Some(match answer {
             Answer::Status(_) => return None,
-            Answer::Done { said } => format!("answers: {}", self.short(said)),
-            Answer::Refused { why } => format!("answers no: {}", self.short(why)),
+            Answer::Done { said } => format!("command succeeded: {said}"),
+            Answer::Refused { why } => format!("command refused: {why}"),
         })
     }
 
     fn table(&self, chronicle: &Chronicle, end: u64) -> String {
-        let head = ["group", "home", "in the end", "first served", "outage", "two holders", "moves"];
+        let head = ["group", "home", "in the end", "first served", "outage", "duplicate address", "moves"];
         let mut rows = vec![head.map(str::to_owned)];
         for (group, name) in self.groups.iter().enumerate() {
             let figures = chronicle.figures(group, end);
@@ -228,20 +246,20 @@ impl<'a> Teller<'a> {
     }
 }
 
-/// What is known of one group while the lines are made.
+/// Tracks the actual state of one group while the timeline is rendered.
 #[derive(Debug, Clone, Default)]
 struct Truth {
     now: Standing,
     was_served: bool,
-    /// Since when nobody serves it, after somebody did.
+    /// The start of the current outage. The time before the first start is not an outage.
     down_since: Option<u64>,
-    /// Since when more than one node has it.
+    /// The start of the period in which several nodes have the address.
     doubled_since: Option<u64>,
 }
 
 impl Truth {
-    /// Nothing if that is no change or only the beginning of a start, which the node tells; else how long the last
-    /// misfortune was, if this ends one.
+    /// Updates the state, and returns the suffix for its line: the length of any outage or split brain that has just
+    /// ended. Returns `None` if nothing has changed or a start has merely begun, which the node logs itself.
     fn becomes(&mut self, at: u64, now: &Standing) -> Option<String> {
         let before = std::mem::replace(&mut self.now, now.clone());
         let begins = before.holders.is_empty() && now.holders.len() == 1 && now.servers.is_empty();
@@ -252,7 +270,7 @@ impl Truth {
         if now.servers.is_empty() {
             self.down_since = self.down_since.or(self.was_served.then_some(at));
         } else if let Some(since) = self.down_since.take() {
-            how.push_str(&format!(", after {} without", span(at - since)));
+            how.push_str(&format!(", after an outage of {}", span(at - since)));
         }
         if now.holders.len() > 1 {
             self.doubled_since = self.doubled_since.or(Some(at));
@@ -269,15 +287,15 @@ fn verb(change: GroupChange) -> Option<&'static str> {
         GroupChange::Acquiring => "starts",
         GroupChange::Kept => "keeps",
         GroupChange::Releasing => "stops",
-        GroupChange::Restarting => "starts again",
-        GroupChange::Ready => "is ready for",
-        GroupChange::Unfit => "cannot take",
-        GroupChange::LeftFailed => "leaves what failed of",
-        GroupChange::Retried => "may run again",
+        GroupChange::Restarting => "restarts",
+        GroupChange::Ready => "is ready to take over",
+        GroupChange::Unfit => "cannot run",
+        GroupChange::LeftFailed => "does not restart the failed service of",
+        GroupChange::Retried => "may retry",
         GroupChange::Failed => "could not start",
         GroupChange::Blocked => "could not stop",
-        GroupChange::Refused => "may not start",
-        // That is seen in the truth.
+        GroupChange::Refused => "must not start",
+        // The lines for the actual state show these.
         GroupChange::Acquired | GroupChange::Released => return None,
     })
 }

@@ -1,4 +1,4 @@
-//! Stories: what is written is read, and what is wrong is said.
+//! Tests of the story parser and of the timeline.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -28,12 +28,15 @@ fn a_story_is_read_with_all_its_words() {
 #[test]
 fn what_is_wrong_in_a_story_is_named_with_its_line() {
     for (text, said) in [
-        ("# x\n0 boot ada\n", "line 2: it has no end: end +30"),
-        ("0 boot ada\nend +3\n", "line 1: it says nothing first: # what is feared, and what must happen"),
-        ("# x\nend 3\n", "line 2: 3: it is +30 (seconds after the last act) or mended"),
-        ("# x\nclock ada 3\nend +3\n", "line 2: 3 is no rate error: percent are wanted, as +0.5% or -1%"),
-        ("# x\nalready eve k\nend +3\n", "line 2: k is no group of this cluster"),
-        ("# x\n\ndice 1\n0 boot eve\nend +3\n", "line 4: eve is no node of this cluster"),
+        ("# x\n0 boot ada\n", "line 2: the story needs a last line such as `end +30`"),
+        ("0 boot ada\nend +3\n", "line 1: the story must start with a comment that describes it"),
+        ("# x\nend 3\n", "line 2: invalid end `3`: expected the seconds after the last action, such as +30"),
+        (
+            "# x\nclock ada 3\nend +3\n",
+            "line 2: invalid clock drift `3`: expected a signed percentage below 6%, such as +0.5% or -1%",
+        ),
+        ("# x\nalready eve k\nend +3\n", "line 2: unknown group `k`"),
+        ("# x\n\ndice 1\n0 boot eve\nend +3\n", "line 4: unknown node `eve`"),
     ] {
         assert_eq!(scenario(text).unwrap_err(), said);
     }
@@ -45,11 +48,11 @@ fn a_power_cut_is_told_in_a_few_lines_with_its_figures() {
     let told = scenario(text).unwrap().play().told;
     for part in [
         "20.0  *    power-cut ada\n",
-        "  =    192.0.2.80: nobody has it\n",
-        "  bob  ada is dead, silent for ",
+        "  =    192.0.2.80: down, no node has the address\n",
+        "  bob  ada is dead, no heartbeat for ",
         "  bob  starts 192.0.2.80: ada has no power: its end of ",
-        "  =    192.0.2.80: bob serves it, after ",
-        "\njudge: no rule broken in 40.0 s\n",
+        "  =    192.0.2.80: runs on bob, after ",
+        "\noracle: no invariant broken in 40.0 s\n",
     ] {
         assert!(told.contains(part), "{part} is not in\n{told}");
     }

@@ -1,5 +1,4 @@
-//! The situations whose first frames matter: somebody joins, a group goes home, is asked away, two holders meet.
-//! Not here: what is tried on them (scope.rs).
+//! The situations whose first frames are critical, such as a join, a failback, a switchover, or the end of a partition.
 
 use crate::clock::{MS, SECOND};
 use crate::network::Medium;
@@ -10,39 +9,39 @@ use crate::script::{Act, Misdeed, Trouble};
 use crate::world::World;
 use systole_core::{Ask, Failback, LinkName, NodeName, Which};
 
-/// What is about to happen, and in which cluster.
+/// A transition, and the cluster in which it happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Situation {
     pub what: What,
     pub failback: Failback,
     pub nodes: usize,
-    /// Two groups with homes on different nodes instead of one.
+    /// The number of groups. Each has a different home node.
     pub groups: usize,
 }
 
-/// What is about to happen.
+/// The transition that is explored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum What {
-    /// All start at once.
+    /// All nodes start at once.
     ColdStart,
     /// The last node starts; the others serve.
     Join,
     /// The home of the first group comes back after a power cut.
     Return,
-    /// Its group is about to be stopped elsewhere, to go home.
+    /// The first group is about to be stopped for its failback.
     Failback,
     Standby,
     Takeover,
-    /// A move that the other node cannot carry out.
+    /// A switchover to a node on which the start fails.
     StandbyIntoFailure,
-    /// Two that could not hear each other, and both hold, meet.
+    /// A partition ends while both nodes hold the group.
     Heal,
-    /// An owner that did not run, lost its address and was replaced, runs again.
+    /// A stalled node resumes after its address has expired and its peer has taken over.
     Thaw,
     Shutdown,
     HandsKilled,
     HeartKilled,
-    /// The cable of the address is out; another link is there.
+    /// The service interface is unplugged, while a second link still works.
     Unplug,
 }
 
@@ -65,7 +64,7 @@ impl What {
 }
 
 impl Situation {
-    /// Every situation that is gone through.
+    /// Returns every situation that is explored.
     pub fn all() -> Vec<Situation> {
         let mut all = Vec::new();
         for what in What::ALL {
@@ -83,10 +82,10 @@ impl Situation {
         all
     }
 
-    /// The world just before it happens.
+    /// Returns the world just before the transition.
     ///
     /// # Errors
-    /// A rule was broken on the way.
+    /// An invariant was violated during the set-up.
     pub fn begin(self, told: bool) -> Result<World, Violation> {
         let mut world = self.world(told);
         if self.what == What::ColdStart {
@@ -101,7 +100,7 @@ impl Situation {
                 world.act(&Act::PowerCut { node: 0, back_ms: None });
                 world.run(2 * dead + SECOND)?;
                 if self.nodes > 2 {
-                    // Without a lease silence frees nothing there: the group has to be left in good order.
+                    // Without a lease, silence does not free a group here, so hand it over first.
                     world.boot(0);
                     world.run(3 * dead)?;
                     world.act(&Act::Ask { node: 0, ask: Ask::Standby { which: Which::All } });
@@ -139,7 +138,7 @@ impl Situation {
         Ok(world)
     }
 
-    /// It happens.
+    /// Triggers the transition.
     pub(crate) fn happen(self, world: &mut World) {
         let last = self.nodes - 1;
         let ask = |node, ask| Act::Ask { node, ask };

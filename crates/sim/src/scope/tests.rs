@@ -1,4 +1,4 @@
-//! Every situation stands as it is meant to, and a part of its cases; the whole is for `make sim`.
+//! Checks the set-up of situations, and a sample of their cases. `make sim` runs more.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::situation::What;

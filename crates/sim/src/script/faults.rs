@@ -1,4 +1,4 @@
-//! Which fault of the catalogue each trouble is. Not here: the catalogue (fault.rs).
+//! Maps each lasting fault to the kind under which it is counted.
 
 use super::{Misdeed, Trouble};
 use crate::fault::Fault;

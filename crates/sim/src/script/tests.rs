@@ -1,4 +1,4 @@
-//! Scripts: what is written is read again, and what is wrong is said.
+//! Tests of printing and parsing scripts.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -25,15 +25,15 @@ fn times_may_be_relative_and_comments_are_passed_over() {
 fn a_line_that_is_no_act_is_named() {
     let plan = Plan::drawn(&mut Random::new(1));
     for (text, said) in [
-        ("1 boot zoe", "line 1: zoe is no node of this cluster"),
-        ("1 boot ada\n0 boot bob", "line 2: 0 is before the line above"),
-        ("x boot ada", "line 1: x is no time: seconds are wanted, as 2 or 0.25"),
+        ("1 boot zoe", "line 1: unknown node `zoe`"),
+        ("1 boot ada\n0 boot bob", "line 2: time 0 is earlier than that of the previous line"),
+        ("x boot ada", "line 1: invalid time `x`: expected seconds, such as 2 or 0.25"),
         ("1 freeze ada for 99999999999", "line 1: 99999999999 s is too long: a time must be below 1000000 s"),
-        ("1 dance ada", "line 1: `dance ada` is no act"),
-        ("1 pause ada", "line 1: a pause needs its time: pause NODE for 3"),
-        ("1 loss 200%", "line 1: 200% is no share: percent are wanted, as 20% or 0.5%"),
-        ("1 ask ada standby most", "line 1: most: it is all, local, foreign or failback"),
-        ("1", "line 1: `` is no act"),
+        ("1 dance ada", "line 1: unknown fault or wrong arguments: `dance ada`"),
+        ("1 pause ada", "line 1: `pause ada` needs a duration in seconds, for example `pause ada for 3`"),
+        ("1 loss 200%", "line 1: invalid percentage `200%`: expected a value up to 100%, such as 20% or 0.5%"),
+        ("1 ask ada standby most", "line 1: invalid group selection `most`: expected all, local, foreign or failback"),
+        ("1", "line 1: no fault is named"),
     ] {
         assert_eq!(read(text, &plan).unwrap_err().to_string(), said);
     }

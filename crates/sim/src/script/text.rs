@@ -1,13 +1,12 @@
-//! The words of a script, one act a line: `12.300 pause ada for 14.8`. What is written here is what is read.
-//! Not here: what the acts mean (script.rs).
+//! Parses and prints scripts, one action on each line: `12.300 pause ada for 14.8`.
 
-use super::{Act, Ailment, FenceFault, Harm, Misdeed, Step, Trouble};
+use super::{Act, Ailment, FenceFault, Harm, Misdeed, ScriptError, Step, Trouble};
 use crate::plan::Plan;
 use std::fmt::Write as _;
 use systole_core::{Ask, NodeName, Which};
 use thiserror::Error;
 
-/// Behind each stands a node and a group.
+/// The keywords of agent faults. Each takes a node and a group.
 const MISDEEDS: [(Misdeed, &str); 12] = [
     (Misdeed::StartFails, "start-fails"),
     (Misdeed::StopFails, "stop-fails"),
@@ -23,6 +22,9 @@ const MISDEEDS: [(Misdeed, &str); 12] = [
     (Misdeed::Stray, "stray-service"),
 ];
 
+/// The keyword that reverts a node to an earlier disk and clock.
+const REVERT: &str = "anew";
+
 const AILMENTS: [(Ailment, &str); 8] = [
     (Ailment::Down, "witness-down"),
     (Ailment::Mute, "witness-loses-answers"),
@@ -34,16 +36,16 @@ const AILMENTS: [(Ailment, &str); 8] = [
     (Ailment::Shared, "witness-shared"),
 ];
 
-/// A line that is no act.
+/// A parse error and its line.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("line {line}: {what}")]
 pub struct Misread {
-    /// From 1.
+    /// The line number, counted from 1.
     pub line: usize,
-    pub what: String,
+    pub what: ScriptError,
 }
 
-/// The acts as text.
+/// Prints actions in the form that `read` parses.
 pub fn words(acts: &[Step], plan: &Plan) -> String {
     let mut text = String::new();
     for step in acts {
@@ -52,10 +54,10 @@ pub fn words(acts: &[Step], plan: &Plan) -> String {
     text
 }
 
-/// Reads acts. Empty lines and what follows a `#` are passed over; `+3` is three seconds after the act before.
+/// Parses actions. Ignores empty lines and `#` comments. A time of `+3` means three seconds after the previous action.
 ///
 /// # Errors
-/// The first line that is none, and what is wrong with it.
+/// The first invalid line.
 pub fn read(text: &str, plan: &Plan) -> Result<Vec<Step>, Misread> {
     let mut acts: Vec<Step> = Vec::new();
     for (number, line) in text.lines().enumerate() {
@@ -98,7 +100,7 @@ fn act_words(act: &Act, plan: &Plan) -> String {
         Act::Harm { node, harm: Harm::Torn } => format!("tear-state {}", name(*node)),
         Act::Harm { node, harm: Harm::LogTail } => format!("lose-log-tail {}", name(*node)),
         Act::Harm { node, harm: Harm::Old } => format!("restore-state {}", name(*node)),
-        Act::Anew { node, back_ms } => format!("anew {}{}", name(*node), lasting(Some(*back_ms))),
+        Act::Anew { node, back_ms } => format!("{REVERT} {}{}", name(*node), lasting(Some(*back_ms))),
         Act::StepClock { node, seconds } => format!("step-clock {} {seconds}", name(*node)),
         Act::AskAll { ask } => format!("ask-all {}", ask_words(ask)),
         Act::Reload { node } => format!("reload {}", name(*node)),
@@ -179,7 +181,7 @@ fn ask_words(ask: &Ask) -> String {
         Ask::Cleanup { group: None } => "cleanup".into(),
         Ask::Restart { within_ms: None } => "restart".into(),
         Ask::Restart { within_ms: Some(ms) } => format!("restart {}", seconds(*ms)),
-        // (Without a reason: no script needs one.)
+        // The reason is omitted, because no script needs one.
         Ask::Maintain { groups, for_ms, .. } => {
             let span = for_ms.map_or_else(|| "on".into(), seconds);
             ["maintenance", &span].into_iter().chain(groups.iter().map(String::as_str)).collect::<Vec<_>>().join(" ")
@@ -197,15 +199,15 @@ fn seconds(ms: u64) -> String {
     format!("{}.{:03}", ms / 1000, ms % 1000)
 }
 
-fn read_step(line: &str, before: u64, plan: &Plan) -> Result<Step, String> {
+fn read_step(line: &str, before: u64, plan: &Plan) -> Result<Step, ScriptError> {
     let words: Vec<&str> = line.split_whitespace().collect();
-    let (time, rest) = words.split_first().ok_or("nothing is said")?;
+    let (time, rest) = words.split_first().ok_or(ScriptError::Empty)?;
     let at_ms = match time.strip_prefix('+') {
         Some(more) => before + read_ms(more)?,
         None => read_ms(time)?,
     };
     if at_ms < before {
-        return Err(format!("{time} is before the line above"));
+        return Err(ScriptError::TimeOutOfOrder((*time).into()));
     }
     let (rest, ms) = match rest {
         [rest @ .., "for", span] => (rest, Some(read_ms(span)?)),
@@ -215,15 +217,17 @@ fn read_step(line: &str, before: u64, plan: &Plan) -> Result<Step, String> {
     Ok(Step { at_ms, act })
 }
 
-fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, String> {
+fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, ScriptError> {
     let node = |name: &str| node_of(name, plan);
+    let duration = || ms.ok_or_else(|| ScriptError::MissingDuration(words.join(" ")));
     Ok(match *words {
+        [] => return Err(ScriptError::Empty),
         ["boot", name] => Act::Boot { node: node(name)? },
         ["power-cut", name] => Act::PowerCut { node: node(name)?, back_ms: ms },
         ["kill-heart", name] => Act::KillHeart { node: node(name)? },
         ["kill-hands", name] => Act::KillHands { node: node(name)? },
-        ["pause", name] => Act::Pause { node: node(name)?, ms: ms.ok_or("a pause needs its time: pause NODE for 3")? },
-        ["anew", name] => Act::Anew { node: node(name)?, back_ms: ms.ok_or("it needs its time: anew NODE for 3")? },
+        ["pause", name] => Act::Pause { node: node(name)?, ms: duration()? },
+        [REVERT, name] => Act::Anew { node: node(name)?, back_ms: duration()? },
         ["kill-both", name] => Act::KillBoth { node: node(name)?, back_ms: ms },
         ["ask", name, ref ask @ ..] => Act::Ask { node: node(name)?, ask: read_ask(ask)? },
         ["replay", name] => Act::Replay { to: node(name)? },
@@ -235,9 +239,9 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, String>
         ["malformed", name] => Act::Malformed { to: node(name)? },
         ["by-hand", name, key] => Act::ByHand { node: node(name)?, group: group_of(key, plan)? },
         ["sync-fails", name] => Act::SyncFails { node: node(name)? },
-        ["pause-all"] => Act::PauseAll { ms: ms.ok_or("a pause needs its time: pause-all for 3")? },
+        ["pause-all"] => Act::PauseAll { ms: duration()? },
         [word @ ("freeze" | "suspend"), name] => {
-            let ms = ms.ok_or_else(|| format!("it needs its time: {word} NODE for 3"))?;
+            let ms = duration()?;
             Act::Freeze { node: node(name)?, ms, told: word == "suspend" }
         }
         ["lose-state", name] => Act::Harm { node: node(name)?, harm: Harm::Lost },
@@ -245,7 +249,7 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, String>
         ["lose-log-tail", name] => Act::Harm { node: node(name)?, harm: Harm::LogTail },
         ["restore-state", name] => Act::Harm { node: node(name)?, harm: Harm::Old },
         ["step-clock", name, seconds] => {
-            let seconds = seconds.parse().map_err(|_| format!("{seconds}: whole seconds are wanted, as -3600"))?;
+            let seconds = seconds.parse().map_err(|_| ScriptError::ClockStep(seconds.into()))?;
             Act::StepClock { node: node(name)?, seconds }
         }
         ["ask-all", ref ask @ ..] => Act::AskAll { ask: read_ask(ask)? },
@@ -257,11 +261,11 @@ fn read_act(words: &[&str], ms: Option<u64>, plan: &Plan) -> Result<Act, String>
     })
 }
 
-fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, String> {
+fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, ScriptError> {
     let node = |name: &str| node_of(name, plan);
     let link = |name: &str| {
         let found = plan.links.iter().position(|(l, _)| &*l.0 == name);
-        found.ok_or_else(|| format!("{name} is no link of this cluster"))
+        found.ok_or_else(|| ScriptError::UnknownLink(name.into()))
     };
     if let Some((ailment, _)) = AILMENTS.iter().find(|(_, known)| words == [*known]) {
         return Ok(Trouble::Witness(*ailment));
@@ -312,32 +316,32 @@ fn read_trouble(words: &[&str], plan: &Plan) -> Result<Trouble, String> {
         ["disk-unreadable", name] => Trouble::DiskUnreadable { node: node(name)? },
         ["disk-hangs", name] => Trouble::DiskHangs { node: node(name)? },
         ["wrong-key", name] => Trouble::WrongKey { node: node(name)? },
-        _ => return Err(format!("`{}` is no act", words.join(" "))),
+        _ => return Err(ScriptError::UnknownAction(words.join(" "))),
     })
 }
 
-fn group_of(key: &str, plan: &Plan) -> Result<usize, String> {
+fn group_of(key: &str, plan: &Plan) -> Result<usize, ScriptError> {
     let group = plan.groups().iter().position(|g| g.key == key);
-    group.ok_or_else(|| format!("{key} is no group of this cluster"))
+    group.ok_or_else(|| ScriptError::UnknownGroup(key.into()))
 }
 
-fn node_of(name: &str, plan: &Plan) -> Result<usize, String> {
+fn node_of(name: &str, plan: &Plan) -> Result<usize, ScriptError> {
     let found = plan.settings.iter().position(|s| s.me.as_str() == name);
-    found.ok_or_else(|| format!("{name} is no node of this cluster"))
+    found.ok_or_else(|| ScriptError::UnknownNode(name.into()))
 }
 
-fn host_of(name: &str, plan: &Plan) -> Result<usize, String> {
+fn host_of(name: &str, plan: &Plan) -> Result<usize, ScriptError> {
     let host = plan.hosts().iter().position(|h| h.as_str() == name);
-    host.ok_or_else(|| format!("{name} is no ping node of this cluster"))
+    host.ok_or_else(|| ScriptError::UnknownPingNode(name.into()))
 }
 
-fn read_ask(words: &[&str]) -> Result<Ask, String> {
+fn read_ask(words: &[&str]) -> Result<Ask, ScriptError> {
     let which = |word: &str| match word {
         "all" => Ok(Which::All),
         "local" => Ok(Which::Local),
         "foreign" => Ok(Which::Foreign),
         "failback" => Ok(Which::Failback),
-        _ => Err(format!("{word}: it is all, local, foreign or failback")),
+        _ => Err(ScriptError::UnknownSelection(word.into())),
     };
     Ok(match *words {
         ["status"] => Ask::Status,
@@ -347,7 +351,7 @@ fn read_ask(words: &[&str]) -> Result<Ask, String> {
         ["outdate", group] => Ask::Outdate { group: (*group).to_owned() },
         ["takeover", word] => Ask::Takeover { which: which(word)? },
         ["move", key, name] => {
-            let node = NodeName::new(name).map_err(|e| e.to_string())?;
+            let node = NodeName::new(name)?;
             Ask::Move { group: key.into(), node }
         }
         ["cleanup"] => Ask::Cleanup { group: None },
@@ -361,16 +365,16 @@ fn read_ask(words: &[&str]) -> Result<Ask, String> {
             Ask::Maintain { groups, for_ms, why: String::new() }
         }
         ["shutdown"] => Ask::Shutdown,
-        _ => return Err(format!("`{}` is nothing that can be asked", words.join(" "))),
+        _ => return Err(ScriptError::UnknownCommand(words.join(" "))),
     })
 }
 
 /// Keeps sums of times far from an overflow of the clock, which counts nanoseconds.
 const SECONDS_MAX: u64 = 1_000_000;
 
-/// Seconds with at most three decimals.
-fn read_ms(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text} is no time: seconds are wanted, as 2 or 0.25");
+/// Parses seconds with at most three decimals.
+fn read_ms(text: &str) -> Result<u64, ScriptError> {
+    let wrong = || ScriptError::Time(text.into());
     let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
     if part.len() > 3 || part.is_empty() {
         return Err(wrong());
@@ -378,14 +382,14 @@ fn read_ms(text: &str) -> Result<u64, String> {
     let (whole, part): (u64, u64) =
         (whole.parse().map_err(|_| wrong())?, format!("{part:0<3}").parse().map_err(|_| wrong())?);
     if whole >= SECONDS_MAX {
-        return Err(format!("{text} s is too long: a time must be below {SECONDS_MAX} s"));
+        return Err(ScriptError::TimeTooLong(text.into(), SECONDS_MAX));
     }
     Ok(whole * 1000 + part)
 }
 
-/// Percent with at most one decimal.
-fn read_per_mille(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text} is no share: percent are wanted, as 20% or 0.5%");
+/// Parses a percentage with at most one decimal.
+fn read_per_mille(text: &str) -> Result<u64, ScriptError> {
+    let wrong = || ScriptError::Percentage(text.into());
     let number = text.strip_suffix('%').ok_or_else(wrong)?;
     let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
     let (whole, part): (u64, u64) = (whole.parse().map_err(|_| wrong())?, part.parse().map_err(|_| wrong())?);

@@ -1,10 +1,9 @@
-//! What can be wrong for a while: with wires, machines, agents and the witness.
-//! Not here: what that does (acting.rs).
+//! Lasting faults of links, nodes, agents and the witness. See acting.rs for their effects.
 
-/// A fault that lasts and ends.
+/// A fault with a start and an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// All wires lose frames.
+    /// All links lose frames.
     Loss {
         per_mille: u64,
     },
@@ -14,14 +13,14 @@ pub enum Trouble {
     Corrupt {
         per_mille: u64,
     },
-    /// Serial lines make up bytes and lose some.
+    /// Serial links insert and drop bytes.
     Noise {
         per_mille: u64,
     },
     Delay {
         ms: u64,
     },
-    /// One medium is silent between all nodes.
+    /// One link drops all traffic, but keeps its carrier.
     Silent {
         link: usize,
     },
@@ -29,37 +28,37 @@ pub enum Trouble {
     Alone {
         node: usize,
     },
-    /// No beat of or to a node gets through; everything else passes, as behind a wrong firewall rule.
+    /// A firewall drops all heartbeats from and to a node, and nothing else.
     Filtered {
         node: usize,
     },
-    /// No beat of one node reaches another one; everything else passes.
+    /// A firewall drops the heartbeats from one node to another, and nothing else.
     FilteredTo {
         from: usize,
         to: usize,
     },
-    /// One node does not hear another one.
+    /// All traffic from one node to another is dropped.
     OneWay {
         from: usize,
         to: usize,
     },
-    /// One node does not hear another one on one medium.
+    /// Traffic from one node to another is dropped on one link.
     OneWayOn {
         from: usize,
         to: usize,
         link: usize,
     },
-    /// Two nodes do not hear each other.
+    /// Two nodes are partitioned from each other.
     Pair {
         one: usize,
         other: usize,
     },
-    /// A cable is out.
+    /// A cable is unplugged.
     Carrier {
         node: usize,
         link: usize,
     },
-    /// A port of a switch passes nothing, and keeps its light.
+    /// A switch port drops all traffic, but keeps its carrier.
     Port {
         node: usize,
         link: usize,
@@ -75,38 +74,37 @@ pub enum Trouble {
     Tail {
         per_mille: u64,
     },
-    /// Some frames come one to three beats late.
+    /// Some frames arrive one to three keepalives late.
     Reorder {
         per_mille: u64,
     },
-    /// A medium is good and bad by turns (Gilbert-Elliott).
+    /// A link alternates between working and losing everything (Gilbert-Elliott).
     Bursts {
         link: usize,
     },
-    /// A cable goes out and in with that period.
+    /// A link loses and regains its carrier with this period.
     Flapping {
         node: usize,
         link: usize,
         ms: u64,
     },
-    /// Heart gets the processor for moments only.
+    /// The heart process gets the CPU only briefly.
     Starved {
         node: usize,
     },
-    /// Heart is busy with garbage most of the time, never for long at once.
+    /// The heart process is busy with junk traffic most of the time, in short bursts.
     Flood {
         node: usize,
     },
-    /// Another machine with another identity speaks under the name of this one.
+    /// Another host sends heartbeats with this node's name and a different UUID.
     Clone {
         node: usize,
     },
-    /// Memory is short: heart waits for pages, and now and then the kernel kills a process.
+    /// Memory is short: the heart process stalls on paging, and the kernel occasionally kills a daemon process.
     OutOfMemory {
         node: usize,
     },
-    /// A host outside the cluster, by its place among the ping nodes, answers nobody, or not that node: the network of the
-    /// clients may be dead there while beats pass.
+    /// A ping node stops answering all nodes, or only the node `by`, while heartbeats still pass.
     Unanswered {
         host: usize,
         by: Option<usize>,
@@ -115,12 +113,12 @@ pub enum Trouble {
     Leaderless {
         group: usize,
     },
-    /// The page that says who leads answers nothing there.
+    /// The leader check gets no response on this node.
     Mute {
         node: usize,
         group: usize,
     },
-    /// Hands cannot start any process.
+    /// The hands process cannot fork.
     ForkFails {
         node: usize,
     },
@@ -132,7 +130,7 @@ pub enum Trouble {
     DiskUnreadable {
         node: usize,
     },
-    /// Writes do not end, and heart does not start.
+    /// Writes hang, and the daemon cannot start.
     DiskHangs {
         node: usize,
     },
@@ -142,13 +140,13 @@ pub enum Trouble {
         node: usize,
         fault: FenceFault,
     },
-    /// Another key than everywhere else.
+    /// The node's key differs from that of its peers.
     WrongKey {
         node: usize,
     },
 }
 
-/// What is wrong with the witness.
+/// A fault of the witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ailment {
     Down,
@@ -160,15 +158,15 @@ pub enum Ailment {
     Slow {
         ms: u64,
     },
-    /// Half of its answers are lost, whatever it has done.
+    /// Half of the responses are lost, although their requests took effect.
     Mute,
-    /// A folder takes nothing more.
+    /// The witness's disk is full.
     Full,
-    /// A folder says yes to both.
+    /// The store lets both nodes create the same entry.
     Agreeable,
-    /// The second node works on a copy of the folder, as behind a mount with a cache.
+    /// The second node works on a copy of the store, as behind a caching mount.
     Cached,
-    /// A backup of the folder is made at the start, and restored at the end.
+    /// The store is backed up when the fault starts, and restored when it ends.
     Restored,
     /// A store accepts writes and does not keep them.
     LosesWrites,
@@ -176,7 +174,7 @@ pub enum Ailment {
     Shared,
 }
 
-/// What is wrong with a fence.
+/// A fault of a fence device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FenceFault {
     /// The device does not answer.
@@ -185,26 +183,26 @@ pub enum FenceFault {
     WrongPlug,
 }
 
-/// How an agent misbehaves.
+/// A fault of an agent or its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Misdeed {
     StartFails,
     StopFails,
     Hangs,
     Slow,
-    /// It says that it started, and the service does not run; the address is there.
+    /// The start reports success and adds the address, but the service does not run.
     StartLies,
-    /// It says that nothing runs when everything does; the address is seen all the same.
+    /// The agent reports a running service as stopped. The address is still detected.
     StatusLies,
-    /// It dies in the middle, and hands gives the job up.
+    /// The agent dies during its job, which is then cancelled.
     Dies,
-    /// The service itself dies while it runs, now and after each start.
+    /// The service crashes at once, and again after each start.
     ServiceDies,
-    /// The same, but it hangs: only its silence tells.
+    /// The service hangs at once, and again after each start.
     ServiceHangs,
     /// The service runs, and its port refuses clients.
     PortRefuses,
-    /// The network of its clients, which carries no heartbeats, passes nothing at this node.
+    /// The clients' network, which carries no heartbeats, does not reach this node.
     Unreachable,
     /// Somebody has started the service by hand.
     Stray,

@@ -1,4 +1,4 @@
-//! A shrunk script as the files of a scenario, to be pasted. Not here: reading them (scenario.rs).
+//! Prints a shrunk script as the files of a scenario.
 
 use super::Shrunk;
 use crate::network::Medium;
@@ -7,13 +7,13 @@ use crate::script::{Ending, words};
 use std::fmt::Write as _;
 use systole_core::{Failback, ThirdVoice};
 
-/// `ha.cf`, `haresources` and `story.txt`, one under the other. In a scenario nothing is started that the story does not
-/// start, so a story may need its own `boot` lines where a service manager started heart again.
+/// Renders `ha.cf`, `haresources` and `story.txt`. Scenarios have no service manager, so the story may need extra
+/// `boot` lines.
 pub fn paste(shrunk: &Shrunk) -> String {
     let plan = &shrunk.script.plan;
-    let mut text = String::from("as a scenario (a machine that comes back needs its own `boot` there):\n");
+    let mut text = String::from("as a scenario (add a `boot` line for each daemon that must restart):\n");
     let _ = write!(text, "--- ha.cf\n{}--- haresources\n{}", ha_cf(plan), haresources(plan));
-    let _ = writeln!(text, "--- story.txt\n# Say here what is feared, and what must happen: {}\n", shrunk.violation);
+    let _ = writeln!(text, "--- story.txt\n# Describe the fault and the expected behaviour: {}\n", shrunk.violation);
     let _ = writeln!(text, "dice {}", shrunk.script.dice);
     for (node, error) in plan.clock_errors.iter().enumerate().filter(|(_, error)| error.abs() >= 10_000) {
         let (sign, thousandths) = (if *error < 0 { '-' } else { '+' }, error.abs() / 10_000);

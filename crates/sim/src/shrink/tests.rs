@@ -1,4 +1,4 @@
-//! Shrinking: a planted fault among much else is what is left.
+//! Shrinking isolates a planted violation among many unrelated actions.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -7,7 +7,7 @@ use crate::run::live;
 use crate::script::read;
 use crate::world::World;
 
-/// Every stop on every node lies, which no act can do.
+/// Runs a script in which every stop fakes its success, which no action can cause.
 fn play_dishonestly(script: &Script) -> Option<Violation> {
     let mut world = World::new(script.plan.clone(), script.dice, false);
     for node in &mut world.nodes {

@@ -1,4 +1,4 @@
-//! Recordings of simulated nodes play the same; changed, cut off and damaged ones are found.
+//! Recordings of simulated nodes replay identically. Altered, truncated and damaged recordings are detected.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::misfortune::draw;
@@ -7,7 +7,7 @@ use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
 use systole_core::{Event, Output};
 use systole_recording::{Failure, Identical, replay, write};
 
-/// The lives of a node of a seed.
+/// Records a node of a seed, and returns one recording for each incarnation.
 fn lives(seed: u64, node: usize) -> Vec<Vec<Entry>> {
     let (report, lives) = play_recorded(&draw(seed), node);
     assert_eq!(report.violation, None);
@@ -38,7 +38,7 @@ fn every_life_of_simulated_nodes_plays_the_same() {
     }
 }
 
-/// A recording may begin anywhere in a life, with a picture of what the core knows there.
+/// A recording may begin at any point, with a snapshot of the core.
 #[test]
 fn from_a_picture_in_the_middle_it_plays_the_same() {
     let life = lives(1, 0).into_iter().max_by_key(Vec::len).unwrap();
@@ -81,10 +81,10 @@ fn a_file_that_is_cut_off_or_damaged_is_an_error_with_its_line() {
     };
     fails(&whole[..whole.len() - 3], lines, "head -n");
     fails(b"", 1, "--record");
-    fails(b"hello\n", 1, "not understood");
+    fails(b"hello\n", 1, "invalid entry");
     let mut noise = whole.clone();
     noise.extend_from_slice(b"\0\0\0\n");
-    fails(&noise, lines + 1, "not understood");
+    fails(&noise, lines + 1, "invalid entry");
     let second = whole.iter().position(|b| *b == b'\n').unwrap() + 1;
     fails(&whole[second..], 1, "head");
     let newer = String::from_utf8(whole).unwrap().replacen("\"format\":2", "\"format\":3", 1);

@@ -1,5 +1,4 @@
-//! Everything that can be due in the world.
-//! Not here: what comes of it (passing.rs).
+//! The events that can be scheduled. See passing.rs for their dispatch.
 
 use crate::acting::Kept;
 use crate::acting::fence::Shot;
@@ -9,7 +8,7 @@ use crate::parcel::Parcel;
 use crate::script::Trouble;
 use systole_core::JobId;
 
-/// Something that will happen.
+/// A scheduled event.
 #[derive(Debug, Clone)]
 pub(crate) enum Happening {
     Arrive {
@@ -41,55 +40,55 @@ pub(crate) enum Happening {
         trouble: Trouble,
         era: u64,
     },
-    /// Hands asks the wire once more, or has the answer.
+    /// The next ARP probe of a round is sent, or the round ends.
     Asks(Round),
-    /// The kernel takes the addresses away that heart has not refreshed since that time of its clock.
+    /// The addresses whose lifetime ends at `until`, on the node's clock, expire.
     Expires {
         node: usize,
         until: u64,
     },
-    /// Hands knows whether the machine of another node is there.
+    /// A burst of probes to a peer's host ends.
     Examined {
         node: usize,
         hands_life: u64,
         other: usize,
         answered: bool,
     },
-    /// Hands has asked who is there on some interfaces.
+    /// A round of neighbour probes ends.
     Looks {
         node: usize,
         hands_life: u64,
         id: u64,
     },
-    /// Hands asks for the pulse, or has the answer.
+    /// A host probe is sent, answered, or times out.
     Pulse {
         node: usize,
         other: usize,
     },
-    /// Something is on its way to the witness, or back.
+    /// A message to or from the witness arrives.
     Witness {
         node: usize,
-        errand: Box<Errand>,
+        traffic: Box<Errand>,
     },
-    /// Writers confirm writes, and hands looks after the copies.
+    /// Primaries commit a write, and replica scripts run.
     Copies,
-    /// A fence has done its work.
+    /// A request to a fence device completes.
     Fence(Shot),
     Turn {
         id: u64,
     },
-    /// An application has chosen where it leads.
+    /// An application's leader election ends.
     Leads {
         group: usize,
         to: Option<usize>,
         choice: u64,
     },
-    /// Hands asks whether its node leads.
+    /// A node runs its leader checks.
     Page {
         node: usize,
         hands_life: u64,
     },
-    /// Heart pings all hosts.
+    /// A node pings all ping nodes.
     Pings {
         node: usize,
         life: u64,
@@ -102,20 +101,20 @@ pub(crate) enum Happening {
     Replayed {
         to: usize,
     },
-    /// A service that was started so badly dies or hangs.
+    /// A faulty service crashes or hangs after its start.
     Fails {
         node: usize,
         group: usize,
         job: JobId,
     },
-    /// Hands sees that a service is dead or hangs.
+    /// The hands process detects a crashed or hung service.
     Seen {
         node: usize,
         hands_life: u64,
         group: usize,
         down: u64,
     },
-    /// By now something must have been done about it.
+    /// The deadline for the core's reaction to a failed service passes.
     SeenTo {
         node: usize,
         hands_life: u64,

@@ -3,7 +3,6 @@
 //! A cluster is idle while only routine happens: unchanged heartbeats, and probes that get the same answers. Once the last
 //! change has reached every node, the cores are snapshotted, and again some heartbeats later. Whatever differs between the two
 //! is renewed periodically, and moves along when the clock jumps. Every other time stays, so pending timers fire when they would.
-//! Not here: the cores in a jump (idle/jump.rs), the world in a jump (idle/pending.rs).
 
 mod jump;
 mod pending;

@@ -1,11 +1,10 @@
-//! `systole rehearse`: every single fault and every pair of them on the files of this cluster, simulated, and the
-//! protection level that follows. Here and below alone the program uses the simulator; so
-//! `systole replay` lives here, too.
-//! Not here: simulating (systole-sim), the table (table), one situation (situation), the level for others (level).
+//! `systole rehearse`: simulates every single fault and every pair of faults for this configuration, and derives the
+//! protection level.
+//!
+//! This is the only module of the program that uses the simulator, so `systole plan` and `systole replay` are here too.
 
 mod json;
 pub mod level;
-mod names;
 mod progress;
 pub mod replay;
 pub mod situation;
@@ -17,8 +16,8 @@ use super::output;
 use crate::ctl::check::render;
 use crate::machine::surroundings;
 use crate::paths::Paths;
+use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
-use names::Names;
 use progress::Progress;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -26,58 +25,68 @@ use systole_config::{Severity, SourceFile, Sources, Surroundings};
 use systole_sim::Plan;
 use systole_sim::rehearse::{Level, Pair, Proposal, Row, Stage, proposal};
 
-/// Files that make no cluster; as in `check`.
+/// The exit status for an invalid configuration, as in `check`.
 const ERRORS: u8 = 2;
 
+/// Explains the fault names that do not explain themselves.
+const FAULT_NAMES: &str = "\
+Fault names (`systole plan` lists all of them for your configuration):
+  pause       The daemon hangs, while the kernel and the services keep running
+  freeze      The whole node is frozen, as during a VM snapshot or migration
+  kill-heart  The daemon's heart process, which sends the heartbeats, is killed
+  kill-hands  The daemon's hands process, which starts and stops services, is killed
+  kill-both   Both processes are killed, and the services keep running";
+
+/// The arguments of `systole rehearse`.
 #[derive(Debug, Args)]
+#[command(after_help = FAULT_NAMES)]
 pub struct RehearseArgs {
     /// Show every pair of faults, not only the worst ten
     #[arg(long)]
     pairs: bool,
-    /// Rehearse only faults whose name contains this, and no pairs
+    /// Simulate only the single faults whose name contains WORD
     #[arg(long, value_name = "WORD", conflicts_with = "pairs")]
     fault: Option<String>,
-    /// How the result is written
+    /// Output format
     #[arg(long, value_enum, default_value = "human")]
     format: Format,
 }
 
+/// The output format of `rehearse` and `plan`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// A table and sentences
+    /// Text and tables
     Human,
     /// One JSON object
     Json,
 }
 
-/// Everything that was found out, for the two ways to show it.
+/// The results of a rehearsal, for both output formats.
 struct Rehearsal {
     stage: Stage,
-    names: Names,
     rows: Vec<Row>,
-    /// Absent when only some faults were asked for.
+    /// `None` if `--fault` selected only some faults.
     whole: Option<Whole>,
     seconds: f64,
 }
 
-/// What only follows from all faults together.
+/// The results that need all faults to have been simulated.
 struct Whole {
     pairs: Vec<Pair>,
     level: Level,
     proposal: Option<Proposal>,
 }
 
-/// `systole rehearse`
+/// Runs `systole rehearse`.
 pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
     let stage = match stage(paths, arguments.fault.as_deref().unwrap_or_default()) {
         Ok(stage) => stage,
         Err(why) => return fail("rehearse", &why),
     };
-    let names = Names::read(paths, stage.plan());
-    let rehearsal = Rehearsal { names, ..rehearse(stage, arguments.fault.as_deref(), &Progress::on_stderr()) };
+    let rehearsal = rehearse(stage, arguments.fault.as_deref(), &Progress::on_stderr());
     if rehearsal.rows.is_empty() {
         let word = arguments.fault.as_deref().unwrap_or_default();
-        return fail("rehearse", &format!("no fault has {word} in its name; `systole plan` lists them all\n"));
+        return fail("rehearse", &anyhow!("no fault name contains `{word}`; run `systole plan` to list the faults"));
     }
     let text = match arguments.format {
         Format::Human => table::page(&rehearsal, arguments.pairs),
@@ -92,51 +101,51 @@ fn rehearse(stage: Stage, word: Option<&str>, progress: &Progress) -> Rehearsal 
     let rows = stage.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {
         let level = Level::of(stage.plan(), &rows);
-        // A cluster that would not serve with one medium more is none to propose.
+        // If the changed cluster would not start its services, there is nothing to propose.
         let proposal = {
-            let _phase = progress.phase("what would raise the level");
+            let _phase = progress.phase("ways to raise the level");
             proposal(stage.plan(), &level, jobs).ok().flatten()
         };
         Whole { pairs: stage.pairs(&rows, jobs, progress.counted("pairs of faults")), level, proposal }
     });
-    Rehearsal { stage, names: Names::default(), rows, whole, seconds: begun.elapsed().as_secs_f64() }
+    Rehearsal { stage, rows, whole, seconds: begun.elapsed().as_secs_f64() }
 }
 
-/// The cluster of the files, started and quiet; otherwise why there is none, ready to be shown. Of many groups those that
-/// `words` name are there themselves.
-fn stage(paths: &Paths, words: &str) -> Result<Stage, String> {
-    Stage::of_kinds(plan(paths)?, words).map_err(|why| format!("{why}\n"))
+/// Starts the configured cluster in the simulator. Similar groups may be simulated by one representative, except those
+/// named in `words`.
+fn stage(paths: &Paths, words: &str) -> Result<Stage> {
+    Ok(Stage::of_kinds(plan(paths)?, words)?)
 }
 
-/// The cluster of `ha.cf` and `haresources`. What these files say of hardware is not compared with this machine: they
-/// may be those of other machines. The keys do not matter here and need not be readable.
-fn plan(paths: &Paths) -> Result<Plan, String> {
+/// Reads the cluster from `ha.cf` and `haresources`. Interfaces and devices are not checked, because the configuration
+/// may be meant for other hosts. `authkeys` need not be readable.
+fn plan(paths: &Paths) -> Result<Plan> {
     let (sources, around) = surroundings::gather(paths);
     plan_of(sources, around)
 }
 
-fn plan_of(sources: Sources, around: Surroundings) -> Result<Plan, String> {
+fn plan_of(sources: Sources, around: Surroundings) -> Result<Plan> {
     let (sources, around) = anywhere(sources, around);
     Plan::from_sources(&sources, &around).map_err(|refused| {
         let errors = refused.diagnostics.iter().filter(|d| d.severity == Severity::Error);
-        errors.map(|error| render(error) + "\n\n").collect()
+        anyhow!(errors.map(render).collect::<Vec<_>>().join("\n\n"))
     })
 }
 
-/// The same without what only this machine knows.
+/// Removes the keys and the host-specific facts, so that the configuration can be read on any host.
 fn anywhere(sources: Sources, around: Surroundings) -> (Sources, Surroundings) {
     let text = b"auth 1\n1 sha1 keys-play-no-part-here\n".to_vec().into();
     let keys = SourceFile { path: "authkeys".into(), text, mode: 0o600, uid: around.my_uid };
     let sources = Sources { authkeys: Ok(keys), ..sources };
     let unknown = Surroundings::default();
-    // In which network an address is decides what a cut cable means, here as in `check`.
+    // Keep the networks: as in `check`, they decide which addresses a link failure affects.
     let interfaces = around.hiding(|_| true);
     let Surroundings { catalogue, my_uid, uname, .. } = around;
     (sources, Surroundings { catalogue, my_uid, uname, interfaces, ..unknown })
 }
 
-fn fail(command: &str, why: &str) -> ExitCode {
-    eprint!("systole {command}: {why}");
+fn fail(command: &str, error: &anyhow::Error) -> ExitCode {
+    eprintln!("systole {command}: {error:#}");
     ExitCode::from(ERRORS)
 }
 

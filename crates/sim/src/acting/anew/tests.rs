@@ -1,4 +1,4 @@
-//! An attacker with recordings can make two masters if two lives begin alike, and only then.
+//! Replayed responses cause a split brain only if two incarnations start with the same sequence number.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::clock::SECOND;
@@ -9,7 +9,7 @@ use crate::script::Trouble;
 use crate::world::World;
 use systole_core::{Failback, LinkName, NodeName};
 
-/// The home of a group is cut off and begins its first life anew, while the other node has the group.
+/// Isolates and reverts the home node, while its peer takes the group over.
 fn begins_anew(alike: bool) -> Result<World, Violation> {
     let names = ["ada", "bob"].map(|name| NodeName::new(name).unwrap());
     let links = vec![(LinkName("eth0".into()), Medium::Lan), (LinkName("eth1".into()), Medium::Lan)];

@@ -1,5 +1,4 @@
-//! A folder as hands finds it: each number is given away once, and answers are late or lost.
-//! Not here: what a node makes of them (systole-core).
+//! A simulated witness store: each numbered entry can be created only once, and responses may be late or lost.
 
 use super::Errand;
 use crate::clock::{MS, SECOND};
@@ -9,15 +8,15 @@ use systole_core::right::{Line, Right};
 use systole_core::vote::{Challenge, Seat};
 use systole_core::{ChallengeResult, ChallengeStep, Creation, GroupId, Input, Made, Newest, Reply, StoreFault};
 
-/// Hands gives a question up after this time.
+/// The timeout of a request.
 const DEADLINE_NS: u64 = 10 * SECOND;
-/// A connection repeats what was lost after this time.
+/// The retransmission delay of the connection.
 const AGAIN_NS: u64 = 200 * MS;
 
 #[derive(Debug, Clone)]
 pub(super) struct Folder {
     newest: Newest,
-    /// Who made the newest number, and whether it counts the other node out.
+    /// The node that created the newest entry, and whether that entry votes its peer dead.
     maker: Option<(usize, bool)>,
     lines: BTreeMap<GroupId, Line>,
     /// The newest challenge of each node.
@@ -40,9 +39,19 @@ pub(crate) struct Request {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Wish {
     Row(Option<Creation>),
-    /// A number of that copy.
+    /// Requests the write grant of this replica for this term.
     Right(GroupId, u64),
     Challenge(ChallengeStep),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SimStoreError {
+    #[error("No space left on device")]
+    Full,
+    #[error("the store does not create files atomically")]
+    NotAtomic,
+    #[error("{0}")]
+    Fault(StoreFault),
 }
 
 impl World {
@@ -61,22 +70,24 @@ impl World {
         };
         if !self.reaches_witness(node) || self.random.chance(self.weather.loss) {
             let gives_up = self.now >= request.until || self.nodes[node].hands_life != request.hands_life;
-            let errand = if gives_up { reply(failed("it does not answer")) } else { Errand::Request(request) };
-            return self.send_errand(node, AGAIN_NS, errand);
+            let traffic = if gives_up { reply(failed("no response")) } else { Errand::Request(request) };
+            return self.send_errand(node, AGAIN_NS, traffic);
         }
         self.swap_cache(node);
         let answer = match request.wish {
-            Wish::Row(create) => Reply::Folder { answer: self.folder_answers(node, create) },
+            Wish::Row(create) => {
+                Reply::Folder { answer: self.folder_answers(node, create).map_err(|error| error.to_string()) }
+            }
             Wish::Right(copy, number) => Reply::Right { copy, line: self.folder_grants(node, copy, number) },
             Wish::Challenge(step) => Reply::Challenged { result: self.folder_challenges(node, step) },
         };
         self.swap_cache(node);
         let lost = self.witness.ailments.mute > 0 && self.random.chance(500);
         let way = MS + self.way_to_witness();
-        self.send_errand(node, way, reply(if lost { failed("the connection broke") } else { answer }));
+        self.send_errand(node, way, reply(if lost { failed("the connection was lost") } else { answer }));
     }
 
-    /// Puts what that node sees in the place of the folder, or the folder back.
+    /// Swaps the store with the second node's cached view. A second call swaps them back.
     fn swap_cache(&mut self, node: usize) {
         if let Some(cache) = self.witness.cache.as_mut().filter(|_| node == 1) {
             std::mem::swap(cache, &mut self.witness.folder);
@@ -86,7 +97,7 @@ impl World {
     fn folder_challenges(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
         let (ailments, challenges) = (&self.witness.ailments, &mut self.witness.folder.challenges);
         if ailments.full > 0 {
-            return ChallengeResult::Error("No space left on device".into());
+            return ChallengeResult::Error(SimStoreError::Full.to_string());
         }
         let ChallengeStep::Verify(announced) = step else {
             if ailments.loses_writes > 0 {
@@ -110,7 +121,10 @@ impl World {
     fn folder_grants(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, Line)> {
         let seat = Seat::of(self.plan.name(node), &self.nodes[node].settings.nodes);
         let is_writable = self.witness.ailments.full == 0 && self.witness.ailments.loses_writes == 0;
-        let folder = Some(&mut self.witness.folder).filter(|_| is_writable)?;
+        if !is_writable {
+            return None;
+        }
+        let folder = &mut self.witness.folder;
         let line = folder.lines.entry(copy).or_insert(Line::UNKNOWN);
         if line.number < number {
             *line = Line { number, right: Right::Of(seat) };
@@ -118,20 +132,20 @@ impl World {
         Some((folder.newest.mark, *line))
     }
 
-    fn folder_answers(&mut self, node: usize, create: Option<Creation>) -> Result<(Newest, Made), String> {
+    fn folder_answers(&mut self, node: usize, create: Option<Creation>) -> Result<(Newest, Made), SimStoreError> {
         let witness = &mut self.witness;
         let (folder, agreeable) = (&mut witness.folder, witness.ailments.agreeable > 0);
         if witness.ailments.full > 0 {
-            return Err("No space left on device".into());
+            return Err(SimStoreError::Full);
         }
         if witness.ailments.shared > 0 {
             (folder.newest.number, folder.maker) = (folder.newest.number + 1, None);
             witness.misled = true;
         }
         match create {
-            Some(_) if witness.ailments.loses_writes > 0 => return Err(StoreFault::LostWrite.to_string()),
-            // Each look tries one name twice.
-            None if agreeable => return Err("it gives one name away twice".into()),
+            Some(_) if witness.ailments.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
+            // Every check tries to create the same file twice.
+            None if agreeable => return Err(SimStoreError::NotAtomic),
             Some(Creation { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
                 witness.misled |= number == folder.newest.number;
                 (folder.newest.number, folder.maker) = (number, Some((node, out)));

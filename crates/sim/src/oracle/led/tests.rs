@@ -1,13 +1,13 @@
-//! The rule is judged: a group that follows its leader breaks nothing, and what does not follow is found.
+//! Tests of W4: following the leader is accepted, and failing to follow it is reported.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::network::Medium;
+use crate::oracle::tests::report_stop;
 use crate::plan::{Plan, groups_of, timing_of};
 use crate::script::Trouble;
-use systole_core::output::GroupChange;
-use systole_core::{Event, Failback, LinkName, NodeName};
+use systole_core::{Failback, LinkName, NodeName, StopCause};
 
-/// Its group follows a leader, which is on the first node.
+/// Starts a pair whose group follows a leader on the first node.
 fn following() -> World {
     let names = ["ada", "bob"].map(|name| NodeName::new(name).unwrap());
     let links = vec![(LinkName("eth0".into()), Medium::Lan), (LinkName("eth1".into()), Medium::Lan)];
@@ -62,9 +62,7 @@ fn a_start_without_a_leader_is_found() {
 #[test]
 fn who_lets_it_go_from_its_leader_is_found() {
     let mut world = following();
-    let (group, key) = (world.nodes[0].settings.groups[0].id, String::new());
-    let why = format!("{FOLLOWS}: its page says no");
-    world.judge_event(0, &Event::Group { group, key, change: GroupChange::Releasing, why });
+    report_stop(&mut world, 0, StopCause::NotLeader, None);
     assert_eq!(broken(&world), Invariant::W4);
 }
 

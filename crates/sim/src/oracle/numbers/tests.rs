@@ -1,4 +1,4 @@
-//! Order, limits, and what comes late.
+//! Tests of ordering, capacity and late insertions.
 
 use super::*;
 

@@ -1,5 +1,5 @@
-//! The service probes and the standby checks of the hands process, judged by the daemon's own code, and the truth that they must show.
-//! Not here: the loss of a node (ready.rs).
+//! Simulates service probes and standby checks with the daemon's own evaluation code, and compares their verdict with
+//! the actual state.
 
 use crate::oracle::{Invariant, Violation};
 use crate::world::World;

@@ -1,4 +1,4 @@
-//! What people are told: that a service is well (L14), and that it is where they have put it (S10).
+//! Tests of the promises to operators: that a service is healthy (L14), and that it stays where they moved it (S10).
 use super::*;
 use systole_core::Condition;
 
@@ -8,12 +8,12 @@ fn a_dead_service_that_is_called_well_for_longer_than_noticing_takes_is_found() 
     world.service_fails(0, 0);
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].down.is_none(), "hands has seen it, and it was started again");
-    // Nobody sees this one.
+    // This failure is not reported to the core.
     let resource = &mut world.nodes[0].resources[0];
     (resource.found, resource.down) = (Condition::Partial, Some(7));
     world.run(20 * SECOND).unwrap();
     assert_eq!(world.run(5 * SECOND).unwrap_err().invariant, Invariant::L14);
-    // The same on the standby, whose warm service would serve at a takeover.
+    // Repeat this for the warm service of the standby, which a failover relies on.
     let mut world = quiet(2);
     world.plan.settings.iter_mut().for_each(|settings| settings.groups[0].warm = true);
     let mut world = World::new(world.plan, 1, false);
@@ -35,9 +35,7 @@ fn a_group_that_leaves_where_a_person_has_put_it_is_found() {
         if moved {
             move_away(&mut world).unwrap();
         }
-        let (group, key) = (world.nodes[1].settings.groups[0].id, String::new());
-        let why = "auto_failback: its home is back and stable, to ada".to_owned();
-        world.judge_event(1, &Event::Group { group, key, change: GroupChange::Releasing, why });
+        report_stop(&mut world, 1, StopCause::Failback, Some(0));
         world.oracle.verdict().err().map(|broken| broken.invariant)
     };
     assert_eq!((back(false), back(true)), (None, Some(Invariant::S10)));

@@ -1,4 +1,4 @@
-//! Files become clusters, and files with faults are refused in the reader's own words.
+//! Valid configurations become clusters, and invalid ones are rejected with the parser's diagnostics.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

@@ -1,6 +1,5 @@
-//! The rule for the protection level against the rehearsal, on generated configurations. The two must agree, except that the
-//! rule may be lower where the files have something [`Uncounted`](files::Uncounted).
-//! Not here: evidence, and which storage needs which safeguard for level 4 (the tests of the rule).
+//! Compares the rule for the protection level with the rehearsal, on generated configurations. They must agree, except
+//! that the rule may be lower if the configuration has something [`Uncounted`](files::Uncounted).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod files;
@@ -12,7 +11,7 @@ use std::collections::BTreeSet;
 use systole_core::level::{Evidence, Raise, level};
 
 const SEEDS: usize = 20;
-/// With `EVERY_SEED` in the environment.
+/// The number of seeds if `EVERY_SEED` is set in the environment.
 const ALL_SEEDS: usize = 120;
 
 fn stage(files: &Files) -> Stage {

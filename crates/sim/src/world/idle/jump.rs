@@ -1,5 +1,4 @@
 //! Moves the cores forward in time without simulating the heartbeats in between.
-//! Not here: when a cluster is idle (idle.rs), what else moves along (pending.rs).
 
 use super::snapshot::Snapshot;
 use crate::brain::Brain;

@@ -1,5 +1,4 @@
 //! The world around the cores in a jump: which pending events limit it, and which move along.
-//! Not here: the cores (jump.rs).
 
 use super::jump::Shift;
 use super::{REPLICATION_ROUNDS, beat_of};
@@ -51,7 +50,7 @@ impl World {
             // A frozen machine is checked again and again until it runs, and that limits the jump.
             _ if self.held_up(happening).is_some() => Treatment::Repeats(1),
             Happening::Arrive { parcel, .. } => moves_if(matches!(parcel, Parcel::Letter(..))),
-            Happening::Witness { errand, .. } => moves_if(matches!(**errand, Errand::Beat(_) | Errand::Answer(_))),
+            Happening::Witness { traffic, .. } => moves_if(matches!(**traffic, Errand::Beat(_) | Errand::Answer(_))),
             Happening::Pings { node, .. } => moves_if(self.nodes[*node].runs()),
             Happening::Copies => moves_if(self.idle.replication_rounds >= REPLICATION_ROUNDS),
             Happening::Asks(round) => moves_if(
@@ -95,8 +94,8 @@ impl World {
     fn shift_contents(&mut self, happening: &mut Happening, shift: Shift<'_>) {
         match happening {
             Happening::Arrive { parcel, .. } => parcel.edit(|message| shift.message(message)),
-            Happening::Witness { errand, .. } => {
-                if let Errand::Beat(message) | Errand::Answer(message) = &mut **errand {
+            Happening::Witness { traffic, .. } => {
+                if let Errand::Beat(message) | Errand::Answer(message) = &mut **traffic {
                     shift.message(message);
                 }
             }

@@ -1,6 +1,5 @@
 //! A core as a flat list of numbers, taken through its serde implementation. Two snapshots show what a core renews with every
 //! heartbeat, and a core can be rebuilt with those numbers advanced. The core needs no code for this.
-//! Not here: which numbers are advanced, and by how much (jump.rs).
 
 mod reader;
 mod writer;

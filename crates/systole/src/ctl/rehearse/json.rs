@@ -1,12 +1,11 @@
-//! A rehearsal as one JSON object, for programs.
-//! Not here: the page for people (table).
+//! The JSON output of `systole rehearse`.
 
 use super::{Rehearsal, Whole};
 use serde_json::{Value, json};
 use systole_sim::Plan;
 use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Stands, Summary, sentence};
 
-/// The object and a line feed. Times are milliseconds.
+/// Renders the rehearsal as one line of JSON.
 pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     let plan = rehearsal.stage.plan();
     let faults: Vec<Value> = rehearsal.rows.iter().map(|row| fault(&rehearsal.stage, row)).collect();
@@ -23,7 +22,7 @@ pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     format!("{object}\n")
 }
 
-/// The level, alone.
+/// Renders the protection level.
 pub(super) fn level(level: &Level, proposal: Option<&Proposal>) -> Value {
     json!({
         "number": level.number,
@@ -35,7 +34,7 @@ pub(super) fn level(level: &Level, proposal: Option<&Proposal>) -> Value {
     })
 }
 
-/// A row with all groups of the files.
+/// Renders the result of one fault for every configured group.
 pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
     let plan = stage.plan();
     let group = |group: usize| {
@@ -56,7 +55,7 @@ pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
         Kind::Split => "split",
     };
     let verdict = match (row.two_masters(), row.dark()) {
-        (true, _) => "two masters",
+        (true, _) => "two masters", // An enumerated value of released versions.
         (false, true) => "not served",
         (false, false) => "fine",
     };

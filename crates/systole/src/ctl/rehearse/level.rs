@@ -1,12 +1,12 @@
-//! The protection level of the files, by rule, in the forms that `rehearse` has for the level that it found.
-//! Not here: the rule (systole-core), the level of a running daemon (protocol/level). Nothing here simulates.
+//! The protection level for `check` and `status`, in the formats of `rehearse`. The level comes from the rule in
+//! systole-core; nothing is simulated here.
 
-use super::names::Names;
 use super::{anywhere, json, table};
 use crate::machine::{running, surroundings};
 use crate::paths::Paths;
 use crate::protocol::level::{Faults, ProtectionLevel};
 use crate::text::clean;
+use anyhow::{Context, bail};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use systole_config::{Configuration, Surroundings, level as text};
@@ -14,10 +14,10 @@ use systole_core::level::{Evidence, Safeguards, level};
 use systole_core::{LinkName, NodeName};
 use systole_sim::rehearse::{Level, Proposal};
 
-const NO_LINK: &str = "the nodes cannot hear each other";
+const NO_LINK: &str = "no link between the nodes can carry heartbeats";
 
-/// The level of a configuration with its reason and what would raise it, in some lines and an empty one. `idle`: links
-/// that this machine cannot use as it is; they do not count.
+/// Describes the protection level, its reason and how to raise it, followed by an empty line. The `idle` links do not
+/// work on this node and are not counted.
 pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> String {
     let safeguards = configuration.safeguards();
     let found = of(&safeguards, idle);
@@ -26,25 +26,30 @@ pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> S
     let mut text = match found {
         Some((level, raise)) => {
             // Repairing a link is better advice than adding one.
-            let raise = raise.filter(|_| once_fixed.is_none());
-            Names::of(&configuration.groups).put_in(&table::of_level(&level, raise.as_ref()))
+            let raise = if once_fixed.is_none() { raise } else { None };
+            table::of_level(&level, raise.as_ref())
         }
-        None => format!("Protection level not derived: {NO_LINK}.\n"),
+        None => format!("Protection level unknown: {NO_LINK}.\n"),
     };
     if !idle.is_empty() {
         let names: Vec<String> = idle.iter().map(|link| clean(&link.0, 200)).collect();
         let fixed = once_fixed.map(|number| format!(" Once that is fixed, the level is {number}.")).unwrap_or_default();
-        text.push_str(&format!("Not counted, because no heartbeat can pass there: {}.{fixed}\n", names.join(", ")));
+        text.push_str(&format!(
+            "Links not counted because they cannot carry heartbeats: {}.{fixed}\n",
+            names.join(", ")
+        ));
     }
     if safeguards.relies_on_fences() {
-        text.push_str("This assumes that the fences pass their tests. `systole status` shows the level in force.\n");
+        text.push_str(
+            "This assumes that the fence devices pass their tests. `systole status` shows the current level.\n",
+        );
     } else if safeguards.fences {
-        text.push_str("The fences are not counted: they raise the level for shared disks only.\n");
+        text.push_str("The fence devices are not counted: they raise the level for shared disks only.\n");
     }
     text + "\n"
 }
 
-/// The same for programs; none without a link.
+/// Returns the protection level as JSON, or `None` if no link works.
 pub fn for_programs(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> Option<Value> {
     of(&configuration.safeguards(), idle).map(|(level, raise)| json::level(&level, raise.as_ref()))
 }
@@ -67,17 +72,18 @@ fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(Level, Opti
     Some((level, proposal))
 }
 
-/// For a daemon of an earlier version on `node`, which does not tell its level, or not yet.
+/// Derives the level from the configuration files, for a daemon on `node` that is too old to report it or has not yet
+/// done so.
 ///
 /// # Errors
-/// Why there is none.
-pub fn of_files(paths: &Paths, node: &NodeName, faults: Faults) -> Result<ProtectionLevel, String> {
+/// The configuration is unreadable, differs from the daemon's, or has no working link.
+pub fn of_files(paths: &Paths, node: &NodeName, faults: Faults) -> anyhow::Result<ProtectionLevel> {
     let (sources, around) = surroundings::gather(paths);
     let (sources, around) = anywhere(sources, around);
     let reading = systole_config::read(&sources, &Surroundings { uname: node.to_string(), ..around });
-    let configuration = reading.configuration.ok_or("the files cannot be read (more: systole check)")?;
+    let configuration = reading.configuration.context("the configuration cannot be read; run `systole check`")?;
     if running::goes_by_these(paths) == Some(false) {
-        return Err("the files are not those the daemon runs by".into());
+        bail!("the configuration has changed since the daemon started");
     }
-    ProtectionLevel::of(&configuration.safeguards(), faults).ok_or_else(|| NO_LINK.to_owned())
+    ProtectionLevel::of(&configuration.safeguards(), faults).context(NO_LINK)
 }

@@ -1,5 +1,4 @@
-//! Shows the current phase of a rehearsal, and how far it is, on one line of a terminal. The line is cleared afterwards.
-//! Not here: the results (table, json).
+//! Shows the phase and progress of a rehearsal on one line of a terminal. The line is cleared afterwards.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -35,7 +34,7 @@ impl Progress {
         Phase(self)
     }
 
-    /// Begins a phase, and returns the function that is told how many of how many steps are done.
+    /// Begins a phase, and returns a callback that takes the number of finished steps and the total.
     pub(super) fn counted(&self, name: &'static str) -> impl Fn(usize, usize) {
         let (phase, updated) = (self.phase(name), Cell::new(None::<Instant>));
         move |done, all| {

@@ -1,17 +1,18 @@
-//! `systole replay`: a recording is played again, and must come to the same decisions.
-//! Not here: playing (systole-recording), recording (heart/recorder.rs).
+//! `systole replay`: replays a recording and checks that the core makes the same decisions.
 
 use clap::Args;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+/// The arguments of `systole replay`.
 #[derive(Debug, Args)]
 pub struct ReplayArgs {
-    /// A file of `systoled --record`
+    /// A recording written by `systoled --record`
     file: PathBuf,
 }
 
-/// Exit status 0: identical; 1: the first difference is shown; 2: the file cannot be played to its end.
+/// Runs `systole replay`. Exits with 0 if all decisions are identical, 1 if one differs, and 2 if the file is
+/// unreadable or damaged.
 pub fn run(arguments: &ReplayArgs) -> ExitCode {
     systole_recording::main(&arguments.file, crate::VERSION)
 }

@@ -1,5 +1,5 @@
-//! A rehearsal for people: the single faults by kind, the worst first; the pairs; the protection level.
-//! Not here: JSON (json).
+//! The text output of `systole rehearse`: single faults by kind with the worst first, pairs of faults, and the
+//! protection level.
 
 use super::{Rehearsal, Whole};
 use crate::text::clean;
@@ -10,17 +10,17 @@ use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stands, Su
 /// The number of pairs shown without `--pairs`.
 const PAIRS_SHOWN: usize = 10;
 const WITNESS: &str =
-    "`#@ witness NAME` for a third machine, or `#@ witness ssh:USER@HOST/FOLDER` for a folder on a NAS";
+    "`#@ witness NAME` for a third host, or `#@ witness ssh:USER@HOST/DIRECTORY` for a directory on a NAS";
 
 const HEADINGS: [(Kind, &str); 5] = [
-    (Kind::Path, "One path: a cable, a switch, a link, one direction of it"),
-    (Kind::Unwatched, "The same while no daemon runs on the machine that serves"),
-    (Kind::Other, "One machine, daemon or agent, or all links at once"),
-    (Kind::Split, "The voices lose each other"),
-    (Kind::Planned, "Asked for"),
+    (Kind::Path, "Failure of one link, cable or switch"),
+    (Kind::Unwatched, "Link failure while the daemon on the active node is dead"),
+    (Kind::Other, "Failure of a node, daemon or service, or of all links at once"),
+    (Kind::Split, "Network partitions"),
+    (Kind::Planned, "Planned actions"),
 ];
 
-/// The whole page.
+/// Renders the complete output.
 pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     let mut text = String::new();
     for (kind, heading) in HEADINGS {
@@ -34,7 +34,7 @@ pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
     text.push_str(&legend(rehearsal));
     if let Some(Whole { pairs, level, proposal }) = &rehearsal.whole {
         text.push_str(&of_pairs(rehearsal, pairs, all_pairs));
-        text.push_str(&rehearsal.names.put_in(&of_level(level, proposal.as_ref())));
+        text.push_str(&of_level(level, proposal.as_ref()));
     }
     let faults = if rehearsal.rows.len() == 1 { "fault" } else { "faults" };
     let _ = writeln!(text, "\n{} single {faults} rehearsed in {:.1} s.", rehearsal.rows.len(), rehearsal.seconds);
@@ -42,7 +42,7 @@ pub(super) fn page(rehearsal: &Rehearsal, all_pairs: bool) -> String {
 }
 
 /// Explains each kind of fault by its first example.
-fn legend(Rehearsal { stage, names, rows, .. }: &Rehearsal) -> String {
+fn legend(Rehearsal { stage, rows, .. }: &Rehearsal) -> String {
     let plan = stage.plan();
     let is_argument = |word: &str| {
         word.starts_with(|letter: char| letter.is_ascii_digit())
@@ -52,14 +52,14 @@ fn legend(Rehearsal { stage, names, rows, .. }: &Rehearsal) -> String {
     let (mut kinds, mut text) = (BTreeSet::new(), String::from("What the faults mean\n"));
     for Row { incident, .. } in rows {
         if kinds.insert(incident.name.split(' ').filter(|word| !is_argument(word)).collect::<Vec<_>>()) {
-            let _ = writeln!(text, "  {}: {}", clean(&incident.name, 200), clean(&names.put_in(&incident.what), 400));
+            let _ = writeln!(text, "  {}: {}", clean(&incident.name, 200), clean(&incident.what, 400));
         }
     }
     text + "\n"
 }
 
-/// A line for each way in which the groups fare; mostly there is one.
-fn lines(Rehearsal { stage, names, .. }: &Rehearsal, row: &Row) -> Vec<[String; 5]> {
+/// Returns one table row for each distinct outcome among the groups. Usually all groups have the same outcome.
+fn lines(Rehearsal { stage, .. }: &Rehearsal, row: &Row) -> Vec<[String; 5]> {
     let mut ways: Vec<(String, Vec<usize>)> = Vec::new();
     for group in 0..stage.plan().groups().len() {
         let Some(course) = row.worst(group) else { continue };
@@ -71,25 +71,25 @@ fn lines(Rehearsal { stage, names, .. }: &Rehearsal, row: &Row) -> Vec<[String; 
     }
     let several = ways.len() > 1;
     let line = |(story, groups): (String, Vec<usize>)| {
-        let story = if several { format!("{}: {story}", names.put_in(&stage.names(&groups))) } else { story };
+        let story = if several { format!("{}: {story}", stage.names(&groups)) } else { story };
         let worst = groups.iter().max_by_key(|group| row.worst(**group).map(Course::badness)).copied().unwrap_or(0);
         let doubled = groups.iter().flat_map(|group| row.of_group(*group)).map(|course| course.doubled_ms).max();
         let until = row.worst(worst);
         if row.incident.is_latent() && row.outage_ms(worst).1 == 0 && verdict(until).is_empty() {
-            let story = format!("{}; it matters at the next start or stop there", clean(&story, 400));
+            let story = format!("{}; no effect until the next start or stop on that node", clean(&story, 400));
             return [clean(&row.incident.name, 200), story, "-".to_owned(), "-".to_owned(), String::new()];
         }
         let held = until.is_some_and(|course| matches!(course.lasting, Stands::Doubled(_)));
-        let two = if held { "until mended".to_owned() } else { span(doubled.unwrap_or(0)) };
+        let two = if held { "until fixed".to_owned() } else { span(doubled.unwrap_or(0)) };
         [clean(&row.incident.name, 200), clean(&story, 400), outage(row, worst), two, verdict(until).to_owned()]
     };
     ways.into_iter().map(line).collect()
 }
 
-/// `9.7 s (10.3 s)`: median and worst.
+/// Formats the median outage, followed by the worst one if that is clearly longer: `9.7 s (10.3 s)`.
 pub(super) fn outage(row: &Row, group: usize) -> String {
     if row.of_group(group).any(|course| course.lasting == Stands::Nowhere) {
-        return "until mended".to_owned();
+        return "until fixed".to_owned();
     }
     let (median, worst) = row.outage_ms(group);
     if worst > median + median / 10 { format!("{} ({})", span(median), span(worst)) } else { span(worst) }
@@ -98,7 +98,7 @@ pub(super) fn outage(row: &Row, group: usize) -> String {
 fn verdict(course: Option<&Course>) -> &'static str {
     match course {
         Some(course) if course.badness().0 => "SPLIT BRAIN",
-        Some(course) if course.lasting == Stands::Nowhere => "NOT SERVED",
+        Some(course) if course.lasting == Stands::Nowhere => "SERVICE DOWN",
         Some(course) if course.cleanup => "needs cleanup",
         _ => "",
     }
@@ -108,9 +108,9 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[Pair], all: bool) -> String {
     let summary = Summary::of(pairs);
     let share = |count: usize| format!("{count} ({} %)", (count * 100 + summary.pairs / 2) / summary.pairs.max(1));
     let mut text = format!(
-        "Pairs: {} of them, each at once and one {} or {} after the other, either way round.\n  \
-         {} make a split brain, {} of these although neither fault does so alone.\n  \
-         {} leave a group without service until something is mended, {} of these although a machine could serve it.\n",
+        "Pairs of faults: {} simulated, at the same time and {} or {} apart, in both orders.\n  {} cause a \
+         split brain; in {} of these, neither fault does so alone.\n  {} leave a group down until a fault is \
+         fixed; in {} of these, a node could have run it.\n",
         summary.pairs,
         gap(rehearsal, 1),
         gap(rehearsal, 2),
@@ -127,63 +127,68 @@ fn of_pairs(rehearsal: &Rehearsal, pairs: &[Pair], all: bool) -> String {
         let later = if pair.gap_ms == 0 { "and".to_owned() } else { format!("and {} later", span(pair.gap_ms)) };
         let both = format!("{} {later} {}", name(pair.first), name(pair.second));
         let course = &pair.course;
-        let until = |ends: bool, ms: u64| if ends { span(ms) } else { "until mended".to_owned() };
+        let until = |ends: bool, ms: u64| if ends { span(ms) } else { "until fixed".to_owned() };
         let outage = until(course.lasting != Stands::Nowhere, course.outage_ms);
         let two = until(!matches!(course.lasting, Stands::Doubled(_)), course.doubled_ms);
         [clean(&both, 400), clean(&sentence(plan, course), 400), outage, two, verdict(Some(course)).to_owned()]
     };
     let lines: Vec<[String; 5]> = shown.map(line).collect();
     if !lines.is_empty() {
-        text.push_str(if all { "\nAll pairs\n" } else { "\nThe worst of those that only come together\n" });
+        text.push_str(if all {
+            "\nAll pairs\n"
+        } else {
+            "\nWorst pairs that cause a split brain only in combination\n"
+        });
         text.push_str(&columns(&lines));
     }
     text.push('\n');
     text
 }
 
-/// The second fault comes so much later.
+/// Formats one of the delays between the two faults of a pair.
 fn gap(rehearsal: &Rehearsal, number: usize) -> String {
     span(rehearsal.stage.gaps_ms().get(number).copied().unwrap_or(0))
 }
 
-/// The level, why it is not higher, and what would raise it.
+/// Describes the level, the risk that limits it, and how to raise it.
 pub(super) fn of_level(level: &Level, proposal: Option<&Proposal>) -> String {
     let mut text = format!("Protection level {} of 4: {}.\n", level.number, level.means);
     let because = clean(&level.because, 1000);
     let _ = match level.number {
         4 => Ok(()),
-        2.. => writeln!(text, "Not higher: {because}."),
-        number => writeln!(text, "Not {}: {because}.", number + 1),
+        2.. => writeln!(text, "Limit: {because}."),
+        _ => writeln!(text, "Risk: {because}."),
     };
     if level.lacks_witness {
-        let _ = writeln!(text, "With a witness no split makes two owners. It is one line in ha.cf: {WITNESS}.");
+        let _ =
+            writeln!(text, "A witness prevents a split brain during a partition. Add one line to ha.cf: {WITNESS}.");
     }
     match proposal {
         Some(proposal) => text.push_str(&raise(proposal)),
         None if level.number == 1 && !level.lacks_witness => {
-            text.push_str("No line of these files raises it in this version.\n")
+            text.push_str("This version has no setting that raises the level for this cluster.\n")
         }
         None => {}
     }
     text
 }
 
-/// What would raise it, as an order that can be followed.
+/// Words a proposal as an instruction.
 fn raise(Proposal { line, expire, level }: &Proposal) -> String {
     let second = |line| {
         format!(
-            "a second network between the nodes (the line `{line}` in ha.cf of all of them, with a cable of its own, or the \
-             private network that comes with rented machines)"
+            "add a second network between the nodes (a separate cable or your provider's private network, with \
+             `{line}` in ha.cf on all nodes)"
         )
     };
     let medium = line.as_ref().map(second);
-    let expire = expire.then(|| "addresses that expire (`#@ expire on`, as without such a line)".to_owned());
+    let expire = expire.then(|| "enable address expiry (`#@ expire on`, the default)".to_owned());
     let both: Vec<String> = expire.into_iter().chain(medium).collect();
-    format!("To raise it: {}. With that the same faults give level {level}.\n", both.join(", and "))
+    format!("To raise it: {}. That gives level {level}.\n", both.join(", and "))
 }
 
 fn columns(lines: &[[String; 5]]) -> String {
-    let head = ["fault", "what happens", "outage", "two holders", ""].map(str::to_owned);
+    let head = ["fault", "what happens", "outage", "duplicate address", ""].map(str::to_owned);
     let wide = |n: usize| lines.iter().chain([&head]).map(|line| line[n].chars().count()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..5).map(wide).collect();
     let mut text = String::new();

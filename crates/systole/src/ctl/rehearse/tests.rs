@@ -1,4 +1,4 @@
-//! The commands on real directories.
+//! Tests of `rehearse` and `plan` on real configuration directories.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::situation::tests_only as told;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
-/// The tutorial's pair with these media; its keys are not there, and nobody asks for them.
+/// Writes the tutorial's configuration with these links. There is no authkeys, because the commands must not need it.
 fn directory(media: &str, haresources: &str) -> TempDir {
     let root = tempfile::tempdir().unwrap();
     let head = "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\nauto_failback on\nnode alpha beta\n";
@@ -39,15 +39,15 @@ fn the_table_of_a_cable() {
     let page = table::page(&rehearsal, false);
     let (table, _) = page.rsplit_once("\n\n").unwrap();
     let expected = "\
-One path: a cable, a switch, a link, one direction of it
-  fault                     what happens     outage  two holders
-  silent /dev/ttyS0         alpha serves on  0 s     0 s
-  deaf alpha on /dev/ttyS0  alpha serves on  0 s     0 s
-  deaf beta on /dev/ttyS0   alpha serves on  0 s     0 s
+Failure of one link, cable or switch
+  fault                     what happens        outage  duplicate address
+  silent /dev/ttyS0         alpha stays active  0 s     0 s
+  deaf alpha on /dev/ttyS0  alpha stays active  0 s     0 s
+  deaf beta on /dev/ttyS0   alpha stays active  0 s     0 s
 
 What the faults mean
-  silent /dev/ttyS0: the cable of /dev/ttyS0 is out
-  deaf alpha on /dev/ttyS0: alpha hears nothing on /dev/ttyS0, and is heard
+  silent /dev/ttyS0: the serial cable on /dev/ttyS0 is unplugged
+  deaf alpha on /dev/ttyS0: alpha can send but not receive on /dev/ttyS0
 ";
     assert_eq!(table, expected);
 }
@@ -58,7 +58,7 @@ fn two_masters_stand_first_and_are_named() {
     let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"), &Progress::default());
     let page = table::page(&rehearsal, false);
     let first = page.lines().nth(2).unwrap();
-    assert!(first.contains("both nodes hold it until it is mended") && first.ends_with("SPLIT BRAIN"), "{page}");
+    assert!(first.contains("active on both nodes until fixed") && first.ends_with("SPLIT BRAIN"), "{page}");
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_terminal_shows_every_phase_from_its_start_and_is_cleared_afterwards() {
     for start in [
         "single faults ...",
         "single faults: 1 of ",
-        "what would raise the level ...",
+        "ways to raise the level ...",
         "pairs of faults ...",
         "pairs of faults: 1 of ",
     ] {
@@ -116,7 +116,7 @@ fn no_progress_is_written_to_a_pipe() {
 #[test]
 fn files_with_errors_are_shown_as_check_shows_them() {
     let root = directory(MEDIA, "alpah IPaddr2::192.168.1.236/24/eth0\n");
-    let why = stage(&paths(root.path()), "").unwrap_err();
+    let why = stage(&paths(root.path()), "").unwrap_err().to_string();
     assert!(why.contains("haresources:1:1"), "{why}");
 }
 
@@ -124,11 +124,13 @@ fn files_with_errors_are_shown_as_check_shows_them() {
 fn a_situation_and_a_change_are_told() {
     let root = pair(MEDIA);
     let text = told::situation(&paths(root.path()), "unplug alpha eth0").unwrap();
-    assert!(text.contains("beta takes over; alpha takes it back\n  outage 0."), "{text}");
+    assert!(text.contains("beta takes over; fails back to alpha\n  outage 0."), "{text}");
     assert!(told::situation(&paths(root.path()), "unplug nobody eth0").is_err());
     let other = directory("bcast eth0\n", "beta IPaddr2::192.168.1.236/24/eth0:0\nalpha 192.168.1.240\n");
     let text = told::change(&paths(root.path()), other.path()).unwrap();
-    for part in ["0:0 moves from alpha to beta", "192.168.1.240 is started on alpha", "was:     2 (", "will be: 0 ("] {
+    for part in
+        ["192.168.1.236 moves from alpha to beta", "192.168.1.240 is started on alpha", "was:     2 (", "will be: 0 ("]
+    {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
 }
@@ -139,8 +141,11 @@ fn a_group_with_a_name_is_told_by_it() {
     let other = directory(MEDIA, "beta IPaddr2::192.168.1.236/24/eth0\n");
     let situation = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
     let change = told::change(&paths(root.path()), other.path()).unwrap();
-    assert!(situation.contains("shop: beta serves it") && !situation.contains("192.168."), "{situation}");
-    assert!(change.contains("shop moves from alpha to beta") && change.contains("both nodes hold shop"), "{change}");
+    assert!(situation.contains("shop: runs on beta") && !situation.contains("192.168."), "{situation}");
+    assert!(
+        change.contains("shop moves from alpha to beta") && change.contains("shop is active on both nodes"),
+        "{change}"
+    );
 }
 
 fn in_force(status: &systole_core::Status, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
@@ -156,7 +161,7 @@ fn the_level_in_force_follows_the_links() {
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
     assert!(derived.missing.contains("need a witness"), "{}", derived.missing);
-    // What is left when one of two media does not work: as if it were not in the files.
+    // A failed link counts as if it were not configured.
     let serial = systole_core::LinkName("/dev/ttyS0".into());
     for part in 0..2 {
         let mut lame = status.clone();
@@ -180,7 +185,7 @@ fn the_level_in_force_follows_the_links() {
     // A dead node says nothing about the links to it.
     status.nodes.iter_mut().flat_map(|node| &mut node.links).for_each(|link| link.up = false);
     assert_eq!(found(&status).unwrap().now, None);
-    // A link that had failed before it does not begin to count again.
+    // A link that failed before the node died still counts as failed.
     status.nodes[1].silence = Some(SilenceStatus {
         verdict_ms: 10_000,
         verdict: Verdict::NoUse,
@@ -201,7 +206,10 @@ fn the_level_in_force_follows_the_links() {
     }
     fs::remove_file(root.path().join("ha.cf")).unwrap();
     assert!(
-        level::of_files(&paths(root.path()), &status.node, Faults::default()).unwrap_err().contains("cannot be read")
+        level::of_files(&paths(root.path()), &status.node, Faults::default())
+            .unwrap_err()
+            .to_string()
+            .contains("cannot be read")
     );
 }
 
@@ -226,7 +234,7 @@ fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
     let text = in_force(&samples::status(), &[address], &paths(root.path())).text;
     let expected = "\
 Protection level 0 of 4, as 192.168.1.236 does not expire: a network fault can cause a split brain
-  missing for 1: if the daemon on alpha is killed, the address of IPaddr2::192.168.1.236/24/eth0:0 does not expire, \
+  missing for 1: if the daemon on alpha is killed, the address of 192.168.1.236 does not expire, \
 and a failure of eth0 then starts the group on a second node
   once that is fixed: 2, no single fault causes a split brain (more: systole rehearse)";
     assert_eq!(text, expected);
@@ -238,12 +246,12 @@ fn check_says_what_expire_off_costs() {
     fs::write(root.path().join("authkeys"), "auth 1\n1 sha1 correct-horse-battery\n").unwrap();
     fs::set_permissions(root.path().join("authkeys"), fs::Permissions::from_mode(0o600)).unwrap();
     let (sources, around) = surroundings::gather(&paths(root.path()));
-    // Not the interfaces and ports of the machine that runs this.
+    // Ignore the interfaces and ports of the test host.
     let around = Surroundings { uname: "alpha".into(), my_uid: around.my_uid, ..Surroundings::default() };
     let text = level::for_people(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
     assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
-    assert!(text.contains("Not 1: if the daemon on alpha is killed, the address of"), "{text}");
-    assert!(text.contains("To raise it: addresses that expire (`#@ expire on`"), "{text}");
+    assert!(text.contains("Risk: if the daemon on alpha is killed, the address of"), "{text}");
+    assert!(text.contains("To raise it: enable address expiry (`#@ expire on`"), "{text}");
 }
 
 #[test]
@@ -283,10 +291,10 @@ fn of_many_groups_one_speaks_for_its_kind_and_any_can_be_named() {
     assert_eq!(names(&set("")), ["192.168.2.1", "192.168.2.7"]);
     let named = set("agent-start-fails alpha 192.168.2.33");
     assert_eq!(names(&named), ["192.168.2.1", "192.168.2.7", "192.168.2.33"]);
-    assert_eq!(named.names(&[0]), "192.168.2.1 and 37 more like it");
+    assert_eq!(named.names(&[0]), "192.168.2.1 and 37 similar groups");
     assert_eq!(named.owner_of("192.168.2.8"), named.owner_of("192.168.2.33"));
     let text = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
-    assert!(text.contains("192.168.2.1 and 38 more like it: beta takes over"), "{text}");
+    assert!(text.contains("192.168.2.1 and 38 similar groups: beta takes over"), "{text}");
     let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"), &Progress::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     let groups = value["faults"][0]["groups"].as_array().unwrap();
@@ -304,9 +312,13 @@ fn the_summary_of_a_plan_agrees_with_its_timeline_and_names_other_outcomes() {
         let text = told::situation(&paths(root.path()), &words).unwrap();
         let (timeline, summary) = text.rsplit_once("\n\n").unwrap();
         let shown = summary.lines().next().unwrap();
-        assert_eq!(timeline.contains("both serve it"), shown.contains("both nodes hold it"), "{text}");
-        assert_eq!(summary.contains("both nodes hold it"), summary.contains("two holders until mended"), "{text}");
-        varied |= summary.contains("if it happens at another moment");
+        assert_eq!(timeline.contains("runs on both"), shown.contains("active on both nodes"), "{text}");
+        assert_eq!(
+            summary.contains("active on both nodes"),
+            summary.contains("duplicate address until fixed"),
+            "{text}"
+        );
+        varied |= summary.contains("with different timing");
     }
     assert!(varied, "the outcome depends on whether the loss of the store was noticed");
 }

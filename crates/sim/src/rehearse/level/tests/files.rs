@@ -1,5 +1,4 @@
-//! Configuration files drawn from a seed, for the comparison of the rule with the rehearsal.
-//! Not here: the comparison (tests.rs).
+//! Generates configurations from a seed, to compare the rule with the rehearsal.
 
 use crate::random::Random;
 use systole_config::{Configuration, Reading, SourceFile, Sources, Surroundings, read};

@@ -1,5 +1,4 @@
 //! Reads a snapshot back.
-//! Not here: writing it (writer.rs).
 
 use super::{Exception, Snapshot, Stream, Unsupported};
 use serde::de::value::U32Deserializer;

@@ -1,5 +1,4 @@
 //! Writes a snapshot: values in the order of their fields, without names.
-//! Not here: reading it (reader.rs).
 
 use super::{Exception, Snapshot, Unsupported};
 use serde::ser::{self, Impossible, Serialize};
@@ -93,7 +92,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
         Ok(())
     }
 
-    /// The only one is a bitmap of recent heartbeats, which must not be mistaken for a moment.
+    /// The core's only `u128` is a bitmap of recent heartbeats, which must not be mistaken for a moment.
     fn serialize_u128(self, value: u128) -> Written {
         self.snapshot.log.shape.extend_from_slice(&value.to_le_bytes());
         Ok(())

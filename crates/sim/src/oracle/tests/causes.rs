@@ -1,0 +1,39 @@
+//! The oracle acts on the typed causes of starts and stops, and the core supplies them.
+use super::*;
+
+#[test]
+fn stop_with_a_false_cause_is_found() {
+    for (cause, invariant) in [
+        (StopCause::CutOff, Invariant::W3),
+        (StopCause::NoQuorum, Invariant::V3),
+        (StopCause::SplitBrain, Invariant::S3),
+    ] {
+        let mut world = quiet(2);
+        report_stop(&mut world, 0, cause, None);
+        assert_eq!(now_broken(&world), invariant, "{cause:?}");
+    }
+}
+
+#[test]
+fn switchover_is_recorded_as_planned() {
+    let mut world = quiet(2);
+    assert_eq!(world.oracle.given.get(&0), None);
+    move_away(&mut world).unwrap();
+    assert_eq!(world.oracle.given.get(&0), Some(&true));
+}
+
+#[test]
+fn takeover_from_a_silent_peer_is_recorded() {
+    let mut world = quiet(2);
+    world.pause(0, 60 * SECOND);
+    world.run(30 * SECOND).unwrap();
+    assert!(world.oracle.watches[1].sleepers.contains_key(&0));
+}
+
+#[test]
+fn move_from_a_blocked_port_is_recorded() {
+    let mut world = quiet(2);
+    world.trouble(Trouble::Port { node: 0, link: 0 }, true);
+    world.run(30 * SECOND).unwrap();
+    assert!(world.nodes[1].resources[0].holds && world.cut_off > 0);
+}
