@@ -1,5 +1,4 @@
-//! Where man pages and completions are written, by the names under which they are installed.
-//! Not here: installing them (packaging/bundle.sh).
+//! Writes man pages and shell completions under their installed file names. See packaging/bundle.sh for installation.
 
 use crate::pages;
 use crate::program::Program;
@@ -33,7 +32,7 @@ pub fn write(target: &Path, program: &Program, reference: &str) -> Result<()> {
 
 fn put(target: &Path, name: &str, text: &[u8]) -> Result<()> {
     let path = target.join(name);
-    let directory = path.parent().context("a file lies in a directory")?;
-    fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;
+    let directory = path.parent().context("the output path has no parent directory")?;
+    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
     fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,6 +1,5 @@
-//! The reference manual, the man pages and the completions, made from what the program says of itself.
-//! Not here: any fact. Commands come from `systole definitions`, the words of the files from systole-config, all other
-//! sentences from docs/reference.md.
+//! Generates the reference manual, man pages and shell completions. Commands come from `systole definitions`,
+//! directives and settings from systole-config, and all other text from docs/reference.md.
 #![forbid(unsafe_code)]
 
 mod files;

@@ -1,5 +1,5 @@
-//! `cargo xtask manual [PROGRAM]`: writes docs/reference.md, and man pages and completions below the target directory.
-//! Not here: what stands in them.
+//! `cargo xtask manual [PROGRAM]`: updates docs/reference.md, and writes man pages and completions to the target
+//! directory.
 #![forbid(unsafe_code)]
 
 use anyhow::{Context, Result, bail};
@@ -25,18 +25,18 @@ fn main() -> Result<()> {
     let after = filled(&before, &program)?;
     if after != before {
         std::fs::write(&page, &after).with_context(|| format!("cannot write {}", page.display()))?;
-        println!("{PAGE}: written anew");
+        println!("updated {PAGE}");
     }
     write(&target, &program, &after)?;
-    println!("{0}/man, {0}/completions: written", target.display());
+    println!("wrote {0}/man and {0}/completions", target.display());
     Ok(())
 }
 
-/// The program of a debug build, made now.
+/// Builds the debug executable and returns its path.
 fn built(target: &Path) -> Result<PathBuf> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     if !cargo.args(["build", "--locked", "--quiet", "--package", "systole"]).status()?.success() {
-        bail!("the program cannot be built");
+        bail!("cannot build systole");
     }
     Ok(target.join("debug/systole"))
 }

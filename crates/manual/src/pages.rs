@@ -1,19 +1,19 @@
-//! The man pages: one for each command, by clap's own library, and one for each file, from its section of docs/reference.md.
-//! Not here: from Markdown to roff (roff.rs).
+//! Generates the man pages: one per command, using `clap_mangen`, and one per configuration file, from
+//! docs/reference.md.
 
 use crate::program::{Command, Program};
 use crate::roff;
 use anyhow::{Context, Result};
 use clap_mangen::Man;
 
-/// Pages of section 5, with what they are about; each is the section of that name in docs/reference.md.
+/// The names and summaries of the section 5 pages. Each name is also a heading in docs/reference.md.
 const FILES: [(&str, &str); 3] = [
-    ("ha.cf", "how the nodes of a Systole cluster hear each other"),
-    ("haresources", "what a Systole cluster runs, and where"),
-    ("authkeys", "by which keys the nodes of a Systole cluster know each other"),
+    ("ha.cf", "nodes, heartbeat links and timeouts of a Systole cluster"),
+    ("haresources", "resource groups of a Systole cluster"),
+    ("authkeys", "authentication keys of a Systole cluster"),
 ];
 
-/// Every page with its file name.
+/// Returns the file name and contents of every man page.
 pub(crate) fn all(program: &Program, reference: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut pages = Vec::new();
     for command in &program.commands {
@@ -44,7 +44,7 @@ fn of_command(command: &clap::Command, section: &str, pages: &mut Vec<(String, V
     Ok(())
 }
 
-/// What stands below `## name`, up to the next heading of that rank.
+/// Returns the text under `## name`, up to the next heading of the same level.
 fn section<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = text.split_once(&format!("\n## {name}\n"))?;
     Some(rest.split("\n## ").next().unwrap_or(rest))

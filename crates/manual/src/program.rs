@@ -1,12 +1,11 @@
-//! The command lines as `systole definitions` prints them, and clap's commands made of that again.
-//! Not here: the printing (crates/systole, ctl/definitions.rs).
+//! Parses the output of `systole definitions`, and rebuilds clap commands from it.
 
 use anyhow::{Context, Result};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ArgAction, ValueHint};
 use serde::Deserialize;
 
-/// Everything that can be typed.
+/// The command-line definitions of all executables.
 #[derive(Debug, Deserialize)]
 pub struct Program {
     pub(crate) commands: Vec<Command>,
@@ -46,15 +45,17 @@ pub(crate) struct Choice {
 }
 
 impl Program {
+    /// Parses the JSON output of `systole definitions`.
+    ///
     /// # Errors
-    /// It is not what `systole definitions` prints.
+    /// The JSON does not have the expected structure.
     pub fn read(text: &[u8]) -> Result<Program> {
-        serde_json::from_slice(text).context("`systole definitions` says something else than this program reads")
+        serde_json::from_slice(text).context("cannot parse the output of `systole definitions`")
     }
 }
 
 impl Command {
-    /// The same for clap's libraries.
+    /// Rebuilds the clap command, for generating man pages and completions.
     pub fn for_clap(&self) -> clap::Command {
         let mut command = clap::Command::new(kept(&self.name))
             .args(self.arguments.iter().map(Argument::for_clap))
@@ -109,7 +110,7 @@ impl Argument {
     }
 }
 
-/// clap wants names that live for ever; this program lives for a moment.
+/// Leaks a string, because clap needs `'static` names. The generator is short-lived, so this is harmless.
 fn kept(text: &str) -> &'static str {
     Box::leak(text.to_owned().into_boxed_str())
 }

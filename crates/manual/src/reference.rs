@@ -1,5 +1,4 @@
-//! docs/reference.md: the tables between its markers, from the definitions of the program.
-//! Not here: the sentences around them; people write those.
+//! Generates the tables of docs/reference.md, between their markers. The surrounding prose is edited directly.
 
 use crate::program::{Argument, Command, Program};
 use anyhow::{Context, Result, bail};
@@ -7,15 +6,14 @@ use std::fmt::Write;
 use systole_config::directives::{DIRECTIVES, Directive, Effect};
 use systole_config::{EXTENSIONS, ExtensionPlace};
 
-/// The page, from the root of the workspace.
+/// The path of the reference, relative to the workspace root.
 pub const PAGE: &str = "docs/reference.md";
 
-/// The text with every table written anew.
+/// Returns `text` with every table regenerated.
 ///
 /// # Errors
-/// A pair of markers is missing, or one that nobody knows stands there.
+/// A pair of markers is missing, or the text has an unknown marker.
 pub fn filled(text: &str, program: &Program) -> Result<String> {
-    let extensions = |places: &[ExtensionPlace]| extensions(places);
     let tables = [
         ("commands", commands(program)),
         ("options", options(program)),
@@ -34,46 +32,68 @@ pub fn filled(text: &str, program: &Program) -> Result<String> {
         text.replace_range(from..from + to, table);
     }
     if text.matches(":begin -->").count() != tables.len() {
-        bail!("{PAGE} has markers of a table that is not made");
+        bail!("{PAGE} has markers for an unknown table");
     }
     Ok(text)
 }
 
-/// Each command of `systole` with its own words, and how it ends.
+/// A command with the names of its parents, starting at the executable.
+struct NestedCommand<'a> {
+    parents: Vec<&'a str>,
+    command: &'a Command,
+    /// The command's exit statuses, or those of its parent if it documents none.
+    status: String,
+}
+
+/// Lists all commands at any depth. Subcommands come before their parent.
+fn flatten<'a>(commands: &'a [Command], parents: &[&'a str], parent_status: &str) -> Vec<NestedCommand<'a>> {
+    let mut all = Vec::new();
+    for command in commands {
+        let status = status(command).unwrap_or_else(|| parent_status.to_owned());
+        let mut path = parents.to_vec();
+        path.push(&command.name);
+        all.extend(flatten(&command.commands, &path, &status));
+        all.push(NestedCommand { parents: parents.to_vec(), command, status });
+    }
+    all
+}
+
+/// Builds the table of commands, with their arguments and exit statuses.
 fn commands(program: &Program) -> String {
     let mut text = String::from("| command | what it does | exit status |\n| --- | --- | --- |\n");
-    for command in program.commands.iter().filter(|command| !command.commands.is_empty()) {
-        for below in &command.commands {
-            row(&mut text, &[&format!("`{} {}`", command.name, usage(below)), about(below), &status(below)]);
+    for NestedCommand { parents, command, status } in flatten(&program.commands, &[], "") {
+        if command.commands.is_empty() {
+            let line = format!("{} {}", parents.join(" "), usage(command));
+            row(&mut text, &[&format!("`{}`", line.trim_start()), about(command), &status]);
         }
-    }
-    for command in program.commands.iter().filter(|command| command.commands.is_empty()) {
-        row(&mut text, &[&format!("`{}`", usage(command)), about(command), &status(command)]);
     }
     text
 }
 
-/// The options, each once, with the commands that take it.
+/// Builds the table of options. Each option appears once, with all commands that accept it.
 fn options(program: &Program) -> String {
-    let mut rows: Vec<(String, String, Vec<&str>)> = Vec::new();
-    for command in &program.commands {
-        for below in command.commands.iter().chain(Some(command)) {
-            let all = below.name == command.name && !command.commands.is_empty();
-            for argument in below.arguments.iter().filter(|argument| argument.help.is_some()) {
-                // Those that `systole` has are told there once.
-                if argument.global && !all {
-                    continue;
-                }
-                let of = if all { "all" } else { &below.name };
-                let (option, meaning) = (format!("`{}`", spelt(argument)), meaning(argument));
-                match rows.iter_mut().find(|(known, told, _)| *known == option && *told == meaning) {
-                    Some((.., all)) => all.push(of),
-                    None => rows.push((option, meaning, vec![of])),
-                }
+    let mut rows: Vec<(String, String, Vec<String>)> = Vec::new();
+    for NestedCommand { parents, command, .. } in flatten(&program.commands, &[], "") {
+        let has_subcommands = !command.commands.is_empty();
+        let name = if parents.is_empty() && has_subcommands {
+            "all".to_owned()
+        } else {
+            parents.into_iter().skip(1).chain([command.name.as_str()]).collect::<Vec<_>>().join(" ")
+        };
+        for argument in command.arguments.iter().filter(|argument| argument.help.is_some()) {
+            // `systoled` repeats the global options of `systole`.
+            if argument.global && !has_subcommands {
+                continue;
+            }
+            let option = format!("`{}`", spelt(argument));
+            let meaning = meaning(argument);
+            match rows.iter_mut().find(|(known, text, _)| *known == option && *text == meaning) {
+                Some((.., names)) => names.push(name.clone()),
+                None => rows.push((option, meaning, vec![name.clone()])),
             }
         }
     }
-    let mut text = String::from("| option | of | meaning |\n| --- | --- | --- |\n");
+    let mut text = String::from("| option | commands | meaning |\n| --- | --- | --- |\n");
     for (option, meaning, of) in rows {
         row(&mut text, &[&option, &of.join(", "), &meaning]);
     }
@@ -84,14 +104,14 @@ fn about(command: &Command) -> &str {
     command.about.as_deref().unwrap_or_default()
 }
 
-/// The words behind "Exit status:".
-fn status(command: &Command) -> String {
-    let long = command.long_about.as_deref().unwrap_or_default().replace('\n', " ");
-    let told = long.split_once("Exit status: ").map_or("", |(_, told)| told);
-    told.split(". ").next().unwrap_or_default().trim_end_matches('.').to_owned()
+/// Extracts the sentence after "Exit status:" from the command's long help.
+fn status(command: &Command) -> Option<String> {
+    let long = command.long_about.as_deref()?.replace('\n', " ");
+    let (_, rest) = long.split_once("Exit status: ")?;
+    Some(rest.split(". ").next()?.trim_end_matches('.').to_owned())
 }
 
-/// The command with its own arguments.
+/// Returns the command's name followed by its non-global arguments.
 fn usage(command: &Command) -> String {
     let mut text = command.name.clone();
     for argument in command.arguments.iter().filter(|argument| !argument.global) {
@@ -135,7 +155,7 @@ fn lower(text: &str) -> String {
 fn directives(wanted: impl Fn(Effect) -> bool) -> String {
     let mut text = String::from("| line | meaning |\n| --- | --- |\n");
     let line = |d: &Directive| match (d.effect, d.example.starts_with(d.name)) {
-        // The example is what may stand there.
+        // The example shows the only supported value.
         (Effect::Refused(_), true) => format!("`{}`, unless `{}`", d.name, d.example),
         (_, true) => format!("`{}`", d.example),
         (_, false) => format!("`{}`", d.name),
@@ -150,14 +170,32 @@ fn extensions(places: &[ExtensionPlace]) -> String {
     let mut text = String::from("| line | meaning |\n| --- | --- |\n");
     for word in EXTENSIONS.iter().filter(|word| places.contains(&word.place)) {
         let values =
-            if word.values.is_empty() { String::new() } else { format!("; one of: {}", word.values.join(", ")) };
+            if word.values.is_empty() { String::new() } else { format!(". Values: {}", word.values.join(", ")) };
         row(&mut text, &[&format!("`{}`", word.example), &format!("{}{values}", word.text)]);
     }
     text
 }
 
-/// A `|` would end the cell.
+/// Appends a table row, escaping `|`, which would end a cell.
 fn row(text: &mut String, cells: &[&str]) {
     let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|").replace('\n', " ")).collect();
     let _ = writeln!(text, "| {} |", cells.join(" | "));
+}
+
+#[cfg(test)]
+#[test]
+fn nested_subcommands_are_listed_with_their_options() -> Result<()> {
+    use serde_json::json;
+    let option = json!({
+        "id": "yes", "long": "yes", "help": "Do not ask", "value_names": [], "choices": [], "hide_choices": false,
+        "default": [], "required": false, "global": false, "takes_value": false, "value_optional": false,
+        "many": false, "path": false,
+    });
+    let test = json!({"name": "test", "about": "Test it", "arguments": [option], "commands": []});
+    let fence = json!({"name": "fence", "long_about": "Exit status: 0 ok.", "arguments": [], "commands": [test]});
+    let root = json!({"name": "systole", "arguments": [], "commands": [fence]});
+    let program = serde_json::from_value(json!({"commands": [root]}))?;
+    assert!(commands(&program).ends_with("| `systole fence test [--yes]` | Test it | 0 ok |\n"));
+    assert!(options(&program).ends_with("| `--yes` | fence test | Do not ask |\n"));
+    Ok(())
 }

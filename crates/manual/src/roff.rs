@@ -1,10 +1,9 @@
-//! From the Markdown of docs/reference.md to a man page: headings, paragraphs, lists, tables and examples.
-//! Not here: links; a page on paper has none, so only their words stay.
+//! Converts Markdown to roff: headings, paragraphs, lists, tables and code blocks. Links are reduced to their text.
 
 use clap_mangen::roff::{Inline, Roff, bold, roman};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
-/// What a page says beside its text.
+/// The metadata of a man page.
 pub(crate) struct Page<'a> {
     pub name: &'a str,
     pub about: &'a str,
@@ -13,7 +12,7 @@ pub(crate) struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// The whole page.
+    /// Renders the page with `markdown` as its body.
     pub fn of(&self, markdown: &str) -> Vec<u8> {
         let mut writer = Writer { roff: Roff::new(), line: Vec::new(), place: Place::Text, strong: false };
         let source = format!("systole {}", self.version);
@@ -28,13 +27,13 @@ impl Page<'_> {
     }
 }
 
-/// Where the words go.
+/// The kind of block being converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Text,
-    /// The titles of a table: its rows explain themselves on paper.
+    /// A table header, which is omitted because rows become tagged paragraphs.
     Titles,
-    /// In a row, the cell with this number.
+    /// The table cell with this column index.
     Cell(usize),
     Example,
 }
@@ -95,7 +94,7 @@ impl Writer {
         }
     }
 
-    /// The first cell is a term, the others explain it.
+    /// Writes a table cell. The first cell of a row is the term, and the others are its description.
     fn cell(&mut self) {
         let Place::Cell(number) = self.place else { return self.line.clear() };
         if number == 0 {

@@ -1,4 +1,4 @@
-//! A section of Markdown as man shows it.
+//! Tests for converting Markdown to roff.
 
 use super::Page;
 
