@@ -1,49 +1,48 @@
-//! The argument of an address resource: `ip/mask/nic:label/broadcast`.
-//! Not here: how an address is configured (systole, hands), whether the interface exists (groups.rs).
+//! Parses the argument of an address resource: `ip/mask/nic:label/broadcast`.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// Longest interface name and label of Linux (`IFNAMSIZ` less the final zero).
+/// The maximum length of a Linux interface name or label (`IFNAMSIZ` minus the terminating NUL).
 const NAME_MAX: usize = 15;
 
-/// One service address as written.
+/// A service address as written in haresources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressSpec {
     pub ip: IpAddr,
-    /// Length of the network part; when absent, that of the interface's network holds.
+    /// The prefix length. Defaults to that of the interface's subnet.
     pub prefix: Option<u8>,
-    /// The interface, without label; when absent, the one whose network holds the address.
+    /// The interface, without a label. Defaults to the interface whose subnet contains the address.
     pub interface: Option<String>,
-    /// As written: `eth0:0`, or `:0` where the interface is found by the address. IPv6 addresses have none, theirs is not
-    /// used. See [`AddressSpec::label_on`].
+    /// The label as written: `eth0:0`, or `:0` if the interface is selected by subnet. Ignored for IPv6. See
+    /// [`AddressSpec::label_on`].
     pub label: Option<String>,
-    /// When absent, the highest address of the network. Never with IPv6.
+    /// The broadcast address (IPv4 only). Defaults to the highest address of the subnet.
     pub broadcast: Option<Ipv4Addr>,
 }
 
-/// Why the arguments are no address. The text in it is the part that is wrong.
+/// The reason why an address argument is invalid. Each variant contains the offending part.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    #[error("an address is missing")]
+    #[error("the IP address is missing")]
     Missing,
     #[error("`{0}` is not an IP address")]
     NotAnAddress(String),
     #[error("`{0}` cannot be a service address: it is unspecified, loopback, multicast or broadcast")]
     Unusable(IpAddr),
-    #[error("`{0}` is no netmask; write the length of the network part (24) or a mask (255.255.255.0)")]
+    #[error("invalid netmask `{0}`; use a prefix length (24) or a mask (255.255.255.0)")]
     Mask(String),
-    #[error("`{0}` is no interface name")]
+    #[error("invalid interface name `{0}`")]
     Interface(String),
-    #[error("`{0}` is no broadcast address")]
+    #[error("invalid broadcast address `{0}`")]
     Broadcast(String),
-    #[error("`{0}` is left over; the form is address/mask/interface:label/broadcast, all in one argument")]
+    #[error("unexpected argument `{0}`; use a single argument: ADDRESS/MASK/INTERFACE:LABEL/BROADCAST")]
     LeftOver(String),
 }
 
 impl AddressSpec {
-    /// Reads the arguments of the resource word, the parts between `::`, as Debian's scripts IPaddr and IPaddr2 do: several
-    /// `/` are one, and what follows the broadcast address has no meaning.
-    /// An IPv6 address may hold `::` itself; its pieces are put together again.
+    /// Parses a resource's `::`-separated arguments as Debian's IPaddr and IPaddr2 scripts do: repeated slashes count
+    /// as one, and anything after the broadcast address is ignored. An IPv6 address may itself contain `::`, so the
+    /// arguments are joined first.
     ///
     /// # Errors
     /// [`AddressError`] names the first part that is wrong.
@@ -53,19 +52,19 @@ impl AddressSpec {
         let ip = ip(first, arguments)?;
         let numeric = |part: &&str| part.starts_with(|c: char| c.is_ascii_digit());
         let mut parts = rest.split('/').filter(|part| !part.is_empty()).peekable();
-        // Only a mask begins with a digit at this place: `10.0.0.5//eth0` has none.
+        // The mask is optional (`10.0.0.5//eth0`), and is recognised by its leading digit.
         let prefix = parts.next_if(numeric).map(|part| prefix(part, ip)).transpose()?;
         let (interface, label) =
             parts.next_if(|part| !numeric(part)).map_or(Ok((None, None)), |part| interface(part, prefix.is_some()))?;
         let broadcast = match parts.next() {
-            // The usual one, in the words of `ip addr add`.
+            // `ip addr add` uses these symbols for a derived broadcast address.
             Some("+" | "-") | None => None,
             Some(part) => Some(broadcast(part, ip)?),
         };
         Ok(AddressSpec { ip, prefix, interface, label, broadcast })
     }
 
-    /// The label as the kernel is to show it on that interface. One that it has no room for is left out.
+    /// Returns the full label on `interface`, or `None` if there is no label or it is too long for the kernel.
     pub fn label_on(&self, interface: &str) -> Option<String> {
         let label = self.label.as_ref()?;
         let whole = if label.starts_with(':') { format!("{interface}{label}") } else { label.clone() };
@@ -78,7 +77,7 @@ fn ip(text: &str, arguments: &[String]) -> Result<IpAddr, AddressError> {
         return Err(AddressError::Missing);
     }
     let Ok(ip) = text.parse::<IpAddr>() else {
-        // A second `::` argument behind an IPv4 address is a different mistake than a bad address.
+        // An extra `::` argument after a valid IPv4 address gets a more specific error.
         return match text.split_once("::") {
             Some((head, rest)) if head.parse::<Ipv4Addr>().is_ok() => Err(AddressError::LeftOver(rest.to_owned())),
             _ => Err(AddressError::NotAnAddress(arguments.join("::").split('/').next().unwrap_or_default().to_owned())),
@@ -103,7 +102,7 @@ fn prefix(text: &str, ip: IpAddr) -> Result<u8, AddressError> {
     u8::try_from(ones).ok().filter(|_| solid).ok_or_else(wrong)
 }
 
-/// `eth0`, `eth0:0`, `eth0:`, or `:0` for the interface that is found.
+/// Splits `eth0`, `eth0:0`, `eth0:` or `:0` into an interface and a label.
 fn interface(text: &str, behind_mask: bool) -> Result<(Option<String>, Option<String>), AddressError> {
     let (name, label) = text.split_once(':').unwrap_or((text, ""));
     let unlikely = |part: &str| !part.bytes().all(|b| b.is_ascii_graphic());
@@ -114,7 +113,7 @@ fn interface(text: &str, behind_mask: bool) -> Result<(Option<String>, Option<St
     Ok((Some(name.to_owned()).filter(|name| !name.is_empty()), Some(text.to_owned()).filter(|_| !label.is_empty())))
 }
 
-/// Could the kernel have an interface of this name?
+/// Returns whether Linux would accept `name` as an interface name.
 pub(crate) fn is_interface_name(name: &str) -> bool {
     !name.is_empty()
         && name.len() <= NAME_MAX

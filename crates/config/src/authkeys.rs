@@ -1,6 +1,5 @@
-//! authkeys: numbered keys and which of them signs. Keys are wiped on drop and never shown: lines are masked before
-//! they reach a diagnostic.
-//! Not here: signing (systole-wire).
+//! The authkeys file: numbered keys and the choice of signing key. Secrets are wiped on drop, and lines are masked
+//! before they reach a diagnostic. See systole-wire for signing.
 
 mod accept;
 mod apart;
@@ -15,32 +14,33 @@ use zeroize::Zeroizing;
 
 pub(crate) use lines::{MAKE_KEY, parse};
 pub use protection::{KeyName, Protection};
-pub use rotation::Rotation;
+pub use rotation::{Rotation, RotationError};
 
-/// All keys of the file.
+/// The parsed contents of authkeys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuthKeys {
-    /// Number of the key that signs; always one of `keys`.
+    /// The number of the signing key; always present in `keys`.
     pub active: u8,
-    /// In the order of the file; no number twice.
+    /// The keys in file order. Their numbers are unique.
     pub keys: Vec<Key>,
-    /// `#@ accept N`: numbers of `keys` that are accepted although a stronger key signs.
+    /// `#@ accept N`: keys that are accepted even though they are weaker than the signing key.
     pub accept: Vec<u8>,
-    /// `#@ next N`: the key that is being changed to; always one of `keys`.
+    /// `#@ next N`: the new key of a rotation in progress; always present in `keys`.
     pub next: Option<u8>,
 }
 
-/// One key.
+/// A numbered authentication key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key {
-    /// 0 to 15.
+    /// The key number, 0 to 15.
     pub index: u8,
     pub method: Method,
     pub(crate) secret: Zeroizing<Vec<u8>>,
 }
 
 impl Key {
-    /// A new key from 32 random bytes. `crc` uses none of them, and `sha1` as many as Heartbeat's manuals do.
+    /// Creates a key from random bytes. `sealed` uses all 32, `sha1` and `md5` use 20 as in Heartbeat's manuals, and
+    /// `crc` uses none.
     pub fn drawn(index: u8, method: Method, random: &[u8; 32]) -> Key {
         let length = match method {
             Method::Crc => 0,
@@ -52,13 +52,13 @@ impl Key {
         Key { index, method, secret: Zeroizing::new(secret) }
     }
 
-    /// Its line in authkeys, secret and line end included.
+    /// Returns the key's line for authkeys, including the secret and the newline.
     pub fn line(&self) -> Zeroizing<Vec<u8>> {
         let blank: &[u8] = if self.secret.is_empty() { b"" } else { b" " };
         Zeroizing::new([format!("{} {}", self.index, self.method).as_bytes(), blank, &self.secret, b"\n"].concat())
     }
 
-    /// The secret; empty for `crc`, else never. A caller that copies it must wipe the copy.
+    /// Returns the secret, which is empty only for `crc`. A caller that copies it must wipe the copy.
     pub fn secret(&self) -> &[u8] {
         &self.secret
     }
@@ -70,20 +70,21 @@ impl fmt::Debug for Key {
     }
 }
 
-/// How frames are protected.
+/// The method used to authenticate frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Method {
-    /// A check sum: finds damage, keeps nobody out.
+    /// A checksum, which detects corruption but authenticates nothing.
     Crc,
     Md5,
     Sha1,
-    /// Encrypted too. Only Systole knows it.
+    /// Authenticated encryption. Heartbeat does not support it.
     Sealed,
 }
 
 impl Method {
-    /// A key is refused while a stronger one signs, because a forgotten line would undo what that one protects.
+    /// Compares the strength of two methods. Keys weaker than the signing key are rejected by default, because a
+    /// forgotten line would otherwise defeat the stronger key.
     pub(crate) fn is_weaker_than(self, other: Method) -> bool {
         let strength = |method| match method {
             Method::Crc => 0,
@@ -106,7 +107,7 @@ impl fmt::Display for Method {
 }
 
 impl AuthKeys {
-    /// The key that signs.
+    /// Returns the signing key.
     pub fn active_key(&self) -> Option<&Key> {
         self.keys.iter().find(|key| key.index == self.active)
     }

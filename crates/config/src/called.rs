@@ -1,10 +1,9 @@
-//! By which words people may call a group: its name (`#@ name=shop`), one of its addresses, one of its services.
-//! Not here: its key, by which nodes and programs know it.
+//! Maps between group keys and the names that users use: `#@ name=shop`, an address or a service.
 
 use crate::{Group, ResourceKind};
 use std::collections::BTreeMap;
 
-/// The key of the group of each address and service, in lower case. What stands in the lines of two groups means neither.
+/// Maps each address and lower-case service name to its group's key. Resources in more than one group are omitted.
 pub(crate) fn by_resource(groups: &[Group]) -> BTreeMap<String, String> {
     let mut found: BTreeMap<String, Option<&str>> = BTreeMap::new();
     for group in groups {
@@ -20,22 +19,23 @@ pub(crate) fn by_resource(groups: &[Group]) -> BTreeMap<String, String> {
     found.into_iter().filter_map(|(word, key)| Some((word, key?.to_owned()))).collect()
 }
 
-/// The key of the group that each word means, in lower case.
+/// Maps every lower-case name that commands accept for a group to that group's key.
 pub fn called(groups: &[Group]) -> BTreeMap<String, String> {
     let mut called = by_resource(groups);
-    // A handler knows its copy by the whole word.
+    // Handlers such as `outdate-peer` identify a replica by its name and arguments.
     for group in groups {
         let copies = group.resources.iter().filter(|resource| resource.copy.is_some());
         called.extend(copies.map(|copy| (copy.word.to_lowercase(), group.key.clone())));
     }
-    // A name goes before a word of another line. Its own spelling goes before another name in lower case.
+    // Later entries win: a group name overrides another group's resource, and an exact name overrides a lower-cased
+    // one.
     let named = || groups.iter().filter_map(|group| Some((group.name.clone()?, group.key.clone())));
     called.extend(named().map(|(name, key)| (name.to_lowercase(), key)).chain(named()));
     called
 }
 
-/// By key, the word under which each group is shown: its name, else an address that only it has, else its key. Commands take
-/// that word for this group.
+/// Maps each group key to its display name: the configured name, else an address unique to the group, else the key.
+/// Commands accept the display name.
 pub fn labels(groups: &[Group]) -> BTreeMap<String, String> {
     let called = called(groups);
     let label = |group: &Group| {
@@ -46,7 +46,8 @@ pub fn labels(groups: &[Group]) -> BTreeMap<String, String> {
     groups.iter().map(|group| (group.key.clone(), label(group))).collect()
 }
 
-/// By key, the services of each group that has any. Their arguments are left out: they may be secret.
+/// Maps each group key to its service names, omitting groups without services. Arguments are dropped: they may be
+/// secret.
 pub fn service_names(groups: &[Group]) -> BTreeMap<String, Vec<String>> {
     let of = |group: &Group| {
         let services =

@@ -1,29 +1,29 @@
-//! What it means for that which runs when its line of haresources is another one: what both lines have is left alone.
-//! Not here: doing it (systole, hands), saying it (systole, ctl).
+//! Computes which resources to stop and start when a group's definition changes. Unchanged resources keep running.
 
 use crate::{Group, Resource, ResourceKind};
 
-/// The way from one line to another.
+/// The difference between two versions of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// What has to end, in the order of the earlier line.
+    /// The resources to stop, in the order of the old definition.
     pub ended: Vec<Ended>,
-    /// What only the later line has, in its order.
+    /// The added resources, in the order of the new definition.
     pub new: Vec<Resource>,
 }
 
-/// A resource that is stopped.
+/// A resource that must be stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ended {
     pub resource: Resource,
-    /// The later line has it too, so it is started again: it stands right of this service, which is new or gone, and may
-    /// need it.
+    /// Set if the resource is restarted rather than removed. Names the added or removed service that precedes it in the
+    /// group, and on which it may depend.
     pub again: Option<String>,
 }
 
 impl Changes {
+    /// Compares the old and new resources of a group.
     pub fn between(before: &[Resource], after: &[Resource]) -> Changes {
-        // The place of each resource of the later line in the earlier one.
+        // For each new resource, its index in the old definition.
         let mut known: Vec<Option<usize>> = Vec::new();
         for resource in after {
             let found =
@@ -48,13 +48,14 @@ impl Changes {
         Changes { ended, new }
     }
 
+    /// Returns whether nothing needs to be stopped or started.
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty() && self.new.is_empty()
     }
 }
 
 impl Group {
-    /// The group that goes on as `self`, where the first word of its line has changed too: it has one of its addresses.
+    /// Finds the previous version of this group: by ID, or by a shared address if its first resource has changed.
     pub fn earlier<'a>(&self, before: &'a [Group]) -> Option<&'a Group> {
         let shares = |group: &&Group| {
             let addresses = |group: &Group| {
@@ -67,14 +68,14 @@ impl Group {
     }
 }
 
-/// Something that runs, and that others may stand on.
+/// Returns whether the resource is a service, on which later resources may depend.
 fn is_service(resource: &Resource) -> bool {
     !matches!(resource.kind, ResourceKind::Address | ResourceKind::MailTo)
 }
 
 fn is_same(before: &Resource, after: &Resource) -> bool {
     if let (Some(before), Some(after)) = (before.address(), after.address()) {
-        // What one of them leaves to the interface is as the interface has it.
+        // An omitted interface or prefix matches any value.
         let place = before.interface.is_none() || after.interface.is_none() || before.interface == after.interface;
         let prefix = before.prefix.is_none() || after.prefix.is_none() || before.prefix == after.prefix;
         return before.ip == after.ip && place && prefix;
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
     use crate::Watching;
 
-    /// Addresses begin with a number; everything else is a script of that name.
+    /// Builds a group. Words that start with a digit are addresses; all others are scripts.
     fn line(text: &str) -> Vec<Resource> {
         let resource = |word: &str| {
             let arguments: Vec<String> = word.split("::").skip(1).map(str::to_owned).collect();

@@ -1,21 +1,21 @@
-//! The part of a configuration that must be equal on all nodes, as lines that people can compare.
-//! Not here: comparing them, and the digest of the same things that travels in each beat (read.rs).
+//! Renders the settings that must be identical on all nodes as lines of text, for `systole diff`. Nodes of different
+//! versions compare these lines, so their format must not change.
 
 use crate::configuration::Configuration;
 use crate::duration;
 use systole_core::{Failback, GroupId, Timing};
 
-/// What a word is called whose value is nobody's business.
+/// An argument whose name contains one of these is treated as a secret.
 const SECRETS: [&str; 5] = ["pass", "secret", "token", "key", "credential"];
 
-/// One line for each thing that the digest of the configuration covers: nodes, times, failback, groups, ping nodes. Equal
-/// digests have equal lines and the other way round. Nothing of authkeys is in them, and of a word in a group that seems
-/// to be a password only eight bits.
+/// Returns one line for each setting that the configuration digest covers: nodes, timing, failback, groups and ping
+/// nodes. Contains nothing from authkeys, and only an 8-bit hash of any argument that looks like a password.
 pub fn common_lines(configuration: &Configuration) -> Vec<String> {
     lines_with(configuration, configuration.core.timing)
 }
 
-/// The lines that version 0.2 makes of the same files, if they differ. They correspond to [`common_lines`] one by one.
+/// Returns the lines that version 0.2 produces from the same files, if they differ. They match [`common_lines`] by
+/// index.
 pub fn former_common_lines(configuration: &Configuration) -> Option<Vec<String>> {
     Some(lines_with(configuration, configuration.core.former?.timing))
 }
@@ -34,14 +34,14 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
         Failback::Legacy => "legacy",
     };
     let nodes: Vec<&str> = core.nodes.iter().map(|node| node.as_str()).collect();
-    // In one line: their order matters.
+    // All nodes share one line, because their order matters.
     let mut lines = vec![format!("ha.cf: node {}", nodes.join(" "))];
     lines.extend(times.map(|(name, time)| format!("ha.cf: {name} {}", duration::show(time))));
     lines.push(format!("ha.cf: auto_failback {failback}"));
     let mut pings: Vec<&str> = configuration.pings.iter().map(|ping| ping.name.as_str()).collect();
     pings.sort_unstable();
     lines.extend(pings.into_iter().map(|ping| format!("ha.cf: ping {ping}")));
-    // The order of the groups is in the digest too.
+    // Number the groups, because the digest covers their order too.
     for (group, number) in configuration.groups.iter().zip(1..) {
         lines.push(format!("haresources: {number}: {}", masked(&group.line)));
         let warm = group.resources.iter().filter(|r| r.watching.warm == Some(true));
@@ -51,8 +51,7 @@ fn lines_with(configuration: &Configuration, timing: Timing) -> Vec<String> {
     lines
 }
 
-/// The line without what seems to be a password: each such value becomes a small number that mostly tells equal from
-/// different.
+/// Replaces each argument that looks like a password with a short hash.
 fn masked(line: &str) -> String {
     let word = |word: &str| word.split("::").map(argument).collect::<Vec<_>>().join("::");
     line.split(' ').map(word).collect::<Vec<_>>().join(" ")
@@ -61,7 +60,7 @@ fn masked(line: &str) -> String {
 fn argument(argument: &str) -> String {
     match argument.split_once('=') {
         Some((name, value)) if SECRETS.iter().any(|word| name.to_ascii_lowercase().contains(word)) => {
-            // Enough to tell most differences, too little to find the password by.
+            // Eight bits detect most differences, but are too few to recover the password.
             format!("{name}=(hidden, {:02x})", GroupId::of_key(value).0 >> 24)
         }
         _ => argument.to_owned(),

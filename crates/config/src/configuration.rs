@@ -1,5 +1,4 @@
-//! The configuration as the program runs it: everything is present, checked and of its final type.
-//! Not here: how the files spell it; secrets (see authkeys).
+//! The validated, fully typed configuration that the daemon runs with.
 
 use crate::AddressSpec;
 use crate::authkeys::Protection;
@@ -10,12 +9,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use systole_core::{GroupId, LinkName, NodeName, Settings};
 
-/// All of the three files but the keys. Heart hands it to hands as one JSON line, so both run the same.
+/// The whole configuration except the keys. The heart process sends it to the hands process as JSON, so that both use
+/// the same version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
-    /// What the core decides by.
+    /// The settings for the decision core.
     pub core: Settings,
-    /// The media in the order of ha.cf; the order and names equal `core.links`.
+    /// The links in ha.cf order, matching `core.links` by index and name.
     pub media: Vec<Medium>,
     /// Hosts outside the cluster that are pinged; the names equal `core.pings`.
     #[serde(default)]
@@ -24,37 +24,37 @@ pub struct Configuration {
     pub groups: Vec<Group>,
     pub logging: Logging,
     pub realtime: Realtime,
-    /// `env NAME=VALUE` and the recorded directives: what scripts see as `HA_NAME`.
+    /// `env NAME=VALUE` pairs and directive values, passed to scripts as `HA_NAME`.
     pub environment: Vec<(String, String)>,
     /// The directory the files came from (`HA_DIR`).
     pub directory: PathBuf,
     /// `watchdog` device.
     pub watchdog: Option<PathBuf>,
-    /// How frames are authenticated; the keys themselves stay in heart.
+    /// A summary of the keys. The secrets stay in the heart process.
     #[serde(default)]
     pub protection: Option<Protection>,
-    /// `#@ profile`: where the times come from that no line gives.
+    /// `#@ profile`: the preset for timeouts that are not set explicitly.
     #[serde(default)]
     pub profile: Option<crate::profile::Profile>,
-    /// `#@ expire`: the kernel takes addresses away that heart does not refresh.
+    /// `#@ expire`: the kernel removes service addresses unless the heart process keeps refreshing them.
     #[serde(default = "yes")]
     pub expire: bool,
-    /// `#@ witness`; that of a machine has its port.
+    /// `#@ witness`. For a witness host, the port is always filled in.
     #[serde(default)]
     pub witness: Option<crate::extension::witness::Witness>,
-    /// The devices that this node uses against others, in the order in which they are tried, and those of others against it.
+    /// The fence devices that this node uses, in the order they are tried, and those that peers use to fence this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fences: Vec<crate::Fence>,
-    /// The numbers of the fence lines in ha.cf that name no node, and so switch nothing off.
+    /// The line numbers of fence devices in ha.cf that are unused because their node is unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_fence_lines: Vec<usize>,
-    /// `#@ web`: where the page for browsers is served; each node has those addresses that are its own.
+    /// `#@ web`: the listen addresses of the status page. Each node binds only its own addresses.
     #[serde(default)]
     pub web: Vec<SocketAddr>,
-    /// `#@ notify`.
+    /// `#@ notify`: the recipients of notifications.
     #[serde(default)]
     pub notify: Vec<crate::extension::notify::Receiver>,
-    /// What ha.cf says of all services.
+    /// The default service options from ha.cf.
     #[serde(default)]
     pub watching: Watching,
 }
@@ -64,13 +64,13 @@ fn yes() -> bool {
 }
 
 impl Configuration {
-    /// How long the kernel keeps a service address that heart does not refresh; nothing where it stays for ever: a
-    /// cluster of one node has nobody to lose it to, and `#@ expire off` says so.
+    /// Returns how long the kernel keeps a service address without a refresh. `None` means that addresses never expire,
+    /// as with `#@ expire off`, or with a single node, where no address conflict is possible.
     pub fn address_lifetime_s(&self) -> Option<u32> {
         self.core.timing.address_lifetime_s().filter(|_| self.expire && self.core.nodes.len() > 1)
     }
 
-    /// The addresses of haresources, which move between the machines.
+    /// Returns the service addresses of all groups.
     pub fn service_addresses(&self) -> Vec<IpAddr> {
         self.groups
             .iter()
@@ -80,8 +80,8 @@ impl Configuration {
             .collect()
     }
 
-    /// Every network is unicast: then a machine on which no daemon runs says so on each of them, and a broadcast is not
-    /// taken for one that was refused.
+    /// Returns whether all network links are unicast. Only then does a host without a daemon answer on every link with
+    /// ICMP "port unreachable"; broadcasts get no such answer.
     pub fn hears_refusals(&self) -> bool {
         let unicast = |medium: &Medium| matches!(medium, Medium::Ucast { .. } | Medium::Ucast6 { .. });
         let mut networks = self.media.iter().filter(|medium| medium.device().is_some()).peekable();
@@ -89,10 +89,10 @@ impl Configuration {
     }
 }
 
-/// As a host of a ping node: the router of this machine's default route, when it is asked. systemd has the same name for it.
+/// The ping host name that resolves to the current default gateway. systemd uses the same name.
 pub const GATEWAY: &str = "_gateway";
 
-/// `ping host` (one host, named as itself) or `ping_group name host...` (alive when any of them answers).
+/// A ping node: `ping HOST`, named after its host, or `ping_group NAME HOST...`, which is up while any host replies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PingNode {
     pub name: NodeName,
@@ -102,7 +102,7 @@ pub struct PingNode {
     pub group: bool,
 }
 
-/// One medium for beats.
+/// A link that carries heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Medium {
@@ -124,7 +124,7 @@ pub enum Medium {
         hops: u8,
         loopback: bool,
     },
-    /// `host` is a name or an address, resolved when the medium is opened.
+    /// `host` is a name or an address, resolved when the link is opened.
     Ucast {
         device: String,
         host: String,
@@ -154,7 +154,7 @@ impl Medium {
         })
     }
 
-    /// The network interface it needs, if it needs one.
+    /// Returns the network interface, or `None` for a serial link.
     pub fn device(&self) -> Option<&str> {
         match self {
             Medium::Serial { .. } => None,
@@ -167,7 +167,6 @@ impl Medium {
     }
 }
 
-/// A medium in words, for people.
 impl fmt::Display for Medium {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -177,54 +176,55 @@ impl fmt::Display for Medium {
             Medium::Ucast { device, host, port } | Medium::Ucast6 { device, host, port } => {
                 write!(f, "unicast on {device} to {host}, port {port}")
             }
-            Medium::Serial { tty, baud } => write!(f, "serial line {} at {baud} baud", tty.display()),
+            Medium::Serial { tty, baud } => write!(f, "serial link {} at {baud} baud", tty.display()),
         }
     }
 }
 
-/// One line of haresources.
+/// A resource group, defined by one line of haresources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     pub id: GroupId,
-    /// The first resource word; how people and Heartbeat name the group.
+    /// The first resource as written. It identifies the group, as in Heartbeat.
     pub key: String,
     /// `#@ name=shop`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     pub home: NodeName,
-    /// The line as Heartbeat would log it, words joined by one blank.
+    /// The line as Heartbeat would log it, with single spaces between words.
     pub line: String,
-    /// Start order.
+    /// The resources in start order.
     pub resources: Vec<Resource>,
-    /// `#@ follow=`: what says on each node whether it leads.
+    /// `#@ follow=`: the check that each node runs to find out whether it is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<Check>,
 }
 
-/// One word of a line.
+/// A resource in a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resource {
-    /// As written, without blanks: `IPaddr2::192.168.1.236/24/eth0:0`.
+    /// The name and arguments as written, without spaces: `IPaddr2::192.168.1.236/24/eth0:0`.
     pub word: String,
-    /// What it was found to be; `systole check` prints it.
+    /// The driver that the name resolved to.
     pub kind: ResourceKind,
     /// The arguments between `::`.
     pub arguments: Vec<String>,
-    /// What `#@ RESOURCE: ...` says.
+    /// The options from `#@ RESOURCE: ...` lines.
     #[serde(default)]
     pub watching: Watching,
-    /// Where its data have a copy on each node: the script that knows `fit`, `alone`, `both` and `rejoin`.
+    /// For a replica, the script that implements the verbs `fit`, `alone`, `both` and `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<PathBuf>,
 }
 
 impl Resource {
+    /// Returns the parsed address if this is an address resource.
     pub fn address(&self) -> Option<AddressSpec> {
         (self.kind == ResourceKind::Address).then(|| AddressSpec::parse(&self.arguments).ok()).flatten()
     }
 }
 
-/// What runs a resource.
+/// The driver that runs a resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResourceKind {
@@ -232,7 +232,7 @@ pub enum ResourceKind {
     Address,
     /// Native Apache (`apache`, or `apache2` where no systemd runs).
     Apache,
-    /// Native mail notice; never fails a group.
+    /// Built-in email notification; never fails a group.
     MailTo,
     /// Script in `resource.d`, called as `script ARG.. ACTION`.
     ResourceD { path: PathBuf },
@@ -244,6 +244,7 @@ pub enum ResourceKind {
     Systemd { unit: String },
 }
 
+/// The log destinations and debug level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logging {
     /// `logfacility`; `None` for none.
@@ -254,18 +255,19 @@ pub struct Logging {
     pub debug: u8,
 }
 
-/// Where `--log` sends lines besides what ha.cf asks for.
+/// The log destination selected by `--log`, in addition to those in ha.cf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogTarget {
-    /// To the terminal, in sentences.
+    /// Plain text on the terminal.
     Human,
     /// To standard output, one JSON object a line.
     Json,
-    /// Only where ha.cf says.
+    /// Only the destinations in ha.cf.
     Syslog,
 }
 
+/// The scheduling settings of the heart process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Realtime {
     /// `realtime`: lock memory and run SCHED_FIFO.

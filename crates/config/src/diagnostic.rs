@@ -1,24 +1,24 @@
-//! What is wrong in a file, where, and how it is mended. Plain data: rendering is the business of the commands.
-//! Not here: rules; secrets (a line of authkeys is masked before it gets here).
+//! Diagnostics with source positions and automatic fixes. They are plain data, which the commands render. Callers must
+//! mask secrets, because the source line is shown.
 
 use crate::words::{self, printable};
 use serde::Serialize;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// How bad it is; a worse one is greater.
+/// The severity of a diagnostic, ordered from least to most severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// Worth knowing; nothing to do.
+    /// Informational; no action is needed.
     Note,
-    /// It starts, but not as its owner may expect.
+    /// The daemon starts, but may not behave as the user expects.
     Warning,
     /// The daemon does not start.
     Error,
 }
 
-/// Which of the three files.
+/// One of the three configuration files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub enum FileKind {
     #[serde(rename = "ha.cf")]
@@ -29,47 +29,47 @@ pub enum FileKind {
     Authkeys,
 }
 
-/// A place in a file.
+/// A position in a file, with its source line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Place {
-    /// From 1.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// In characters, from 1.
+    /// The column in characters, starting at 1.
     pub column: usize,
-    /// Bytes of the file; may be empty.
+    /// The byte range in the file; may be empty.
     pub span: Range<usize>,
-    /// The line as it may be shown: printable, and without secrets.
+    /// The source line, made printable and with secrets masked.
     pub text: String,
-    /// The marked bytes of `text`.
+    /// The byte range to highlight in `text`.
     pub marked: Range<usize>,
 }
 
-/// A change of a file that mends one fault.
+/// An automatic edit that resolves one diagnostic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fix {
-    /// Bytes to replace, and by what; in the order of the file, never overlapping, never with a secret.
+    /// Byte ranges and their replacements. They are in file order, do not overlap, and contain no secrets.
     pub edits: Vec<(Range<usize>, String)>,
-    /// What is taken for granted by mending it so.
+    /// The assumption behind the fix, reported to the user.
     pub assumption: String,
-    /// A word that becomes another: the old one and the new one.
+    /// The old and new word, if the fix replaces one name with another.
     pub renamed: Option<(String, String)>,
 }
 
-/// One fault or remark.
+/// An error, warning or note about the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Diagnostic {
     pub severity: Severity,
-    /// A word for this kind of fault that never changes.
+    /// The stable identifier of this kind of diagnostic.
     pub code: &'static str,
     pub file: FileKind,
     pub path: PathBuf,
-    /// Nothing when the file as a whole is meant, or is not there.
+    /// The position, or `None` if the diagnostic concerns the whole file.
     #[serde(flatten)]
     pub place: Option<Place>,
     pub message: String,
-    /// Stands at the marked text.
+    /// A short text shown under the highlighted source.
     pub label: String,
-    /// Further sentences: why, and what to do.
+    /// Additional explanations and advice.
     pub notes: Vec<String>,
     /// The corrected line or lines.
     pub suggestion: Option<String>,
@@ -78,7 +78,7 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    /// About a file as a whole.
+    /// Creates a diagnostic about a whole file.
     pub fn of_file(
         severity: Severity,
         code: &'static str,
@@ -105,12 +105,13 @@ impl Diagnostic {
         self
     }
 
+    /// Appends an explanation or advice.
     pub fn note(mut self, note: impl Into<String>) -> Self {
         self.notes.push(note.into());
         self
     }
 
-    /// The fix writes one name in the place of another.
+    /// Records that the fix replaces the name `from` with `to`.
     pub(crate) fn renaming(mut self, from: &str, to: &str) -> Self {
         if let Some(fix) = &mut self.fix {
             fix.renamed = Some((from.to_owned(), to.to_owned()));
@@ -118,14 +119,14 @@ impl Diagnostic {
         self
     }
 
-    /// A corrected line for people; `--fix` does not use it.
+    /// Sets the corrected line shown to the user. `--fix` does not apply it.
     pub(crate) fn suggest(mut self, lines: impl Into<String>) -> Self {
         self.suggestion = Some(lines.into());
         self
     }
 }
 
-/// A file under examination: makes diagnostics with places.
+/// A file being parsed. Creates diagnostics that point into its text.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Page<'a> {
     pub file: FileKind,
@@ -134,7 +135,7 @@ pub(crate) struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// About a place in this file. Not for authkeys, whose lines need a mask.
+    /// Creates a diagnostic at `span`. Do not use this for authkeys, whose lines must be masked.
     pub fn at(
         &self,
         severity: Severity,
@@ -146,7 +147,7 @@ impl Page<'_> {
         Diagnostic { place: Some(place), ..Diagnostic::of_file(severity, code, self.file, self.path, message) }
     }
 
-    /// As [`Page::at`], but everything behind the marked text is hidden: it may hold a password.
+    /// Like [`Page::at`], but hides the rest of the line after `span`, which may contain a password.
     pub fn at_masked(
         &self,
         severity: Severity,
@@ -162,7 +163,7 @@ impl Page<'_> {
         Diagnostic { place: Some(place), ..Diagnostic::of_file(severity, code, self.file, self.path, message) }
     }
 
-    /// Line and column of a span; `show` makes the line fit to be seen and must keep offsets up to the span's end.
+    /// Locates a span. `show` renders the source line, and must preserve byte offsets up to the end of the span.
     pub fn place(&self, span: &Range<usize>, show: impl Fn(&[u8]) -> String) -> Place {
         let before = self.text.get(..span.start).unwrap_or(self.text);
         let number = newlines(before) + 1;
@@ -183,8 +184,8 @@ impl Page<'_> {
         }
     }
 
-    /// Adds a fix, and shows the lines as they are after it. A fix that would lose a word is none: each one stands in the
-    /// new lines, or the assumption names it.
+    /// Attaches a fix and suggests the edited lines. The fix is dropped if it would silently lose a word: each affected
+    /// word must remain in the text or be mentioned in the assumption.
     pub fn fixed(
         &self,
         diagnostic: Diagnostic,
@@ -193,7 +194,7 @@ impl Page<'_> {
     ) -> Diagnostic {
         let assumption = assumption.into();
         let Some(after) = self.lines_after(&edits) else { return diagnostic };
-        // A `\` that joins two lines goes with the line end.
+        // A continuation `\` may be removed along with its line break.
         let kept = |word: &str| word == "\\" || after.contains(word) || assumption.contains(word);
         if !edits.iter().all(|(range, _)| self.words_around(range).split_whitespace().all(kept)) {
             return diagnostic;
@@ -202,19 +203,19 @@ impl Page<'_> {
         Diagnostic { suggestion, fix: Some(Fix { edits, assumption, renamed: None }), ..diagnostic }
     }
 
-    /// Adds the fix that writes another word in the place of this one.
+    /// Attaches a fix that replaces the word at `span` with `to`.
     pub fn renamed(&self, diagnostic: Diagnostic, span: &Range<usize>, to: &str) -> Diagnostic {
         let from = self.word(span);
-        let assumption = format!("`{from}` was meant to be `{to}`");
+        let assumption = format!("`{from}` is a typo for `{to}`");
         self.fixed(diagnostic, vec![(span.clone(), to.to_owned())], assumption).renaming(&from, to)
     }
 
-    /// What stands there, as it may be shown.
+    /// Returns the printable text at `span`.
     pub fn word(&self, span: &Range<usize>) -> String {
         printable(self.text.get(span.clone()).unwrap_or_default())
     }
 
-    /// What stands there with the rest of the words at both ends.
+    /// Returns the text at `range`, extended to whole words.
     fn words_around(&self, range: &Range<usize>) -> String {
         let before = self.text.get(..range.start).unwrap_or_default();
         let behind = self.text.get(range.end..).unwrap_or_default();
@@ -223,7 +224,7 @@ impl Page<'_> {
         self.word(&(start..range.end + end))
     }
 
-    /// The lines that the edits touch, as they are after them.
+    /// Returns the affected lines with the edits applied.
     fn lines_after(&self, edits: &[(Range<usize>, String)]) -> Option<String> {
         let (first, last) = (edits.first()?.0.start, edits.last()?.0.end);
         let start = self.text.get(..first)?.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
@@ -234,13 +235,13 @@ impl Page<'_> {
     }
 }
 
-/// After this many errors the rest of a file is not looked at.
+/// Parsing of a file stops after this many errors.
 const ERRORS_MAX: usize = 200;
-/// Nor after this many findings of any kind: two for each group of the largest haresources.
+/// Parsing also stops after this many diagnostics of any severity: about two per group in the largest haresources.
 const FINDINGS_MAX: usize = 2000;
 const TOO_MANY: &str = "too-many-errors";
 
-/// Is it pointless to go on? Then a last error has been added that says so.
+/// Returns whether parsing should stop because of too many diagnostics. If so, adds one final error that explains this.
 pub(crate) fn too_many(page: Page<'_>, found: &mut Vec<Diagnostic>) -> bool {
     if found.len() < ERRORS_MAX {
         return false;
@@ -256,22 +257,23 @@ pub(crate) fn too_many(page: Page<'_>, found: &mut Vec<Diagnostic>) -> bool {
     let what = if errors >= ERRORS_MAX {
         format!("more than {ERRORS_MAX} errors")
     } else if all >= FINDINGS_MAX {
-        format!("more than {FINDINGS_MAX} findings")
+        format!("more than {FINDINGS_MAX} problems")
     } else {
         return false;
     };
-    let message = format!("{what}; the rest of the file was not looked at");
+    let message = format!("{what}; the rest of the file was not checked");
     found.push(Diagnostic::of_file(Severity::Error, TOO_MANY, page.file, page.path, message));
     true
 }
 
-/// Counted in blocks that fit a byte, which a processor does many at a time: each finding counts from the start.
+/// Counts newlines. Every diagnostic counts from the start of the file, so this must be fast: summing chunks of 255
+/// bytes in a `u8` can be vectorised.
 fn newlines(bytes: &[u8]) -> usize {
     let block = |block: &[u8]| usize::from(block.iter().map(|b| u8::from(*b == b'\n')).sum::<u8>());
     bytes.chunks(255).map(block).sum()
 }
 
-/// The text with the edits made; nothing when they overlap or lie outside.
+/// Applies the edits. Returns `None` if they overlap or are out of range.
 pub(crate) fn apply(text: &[u8], edits: &[(Range<usize>, String)]) -> Option<Vec<u8>> {
     let mut result = Vec::with_capacity(text.len() + 64);
     let mut done = 0;

@@ -1,38 +1,37 @@
-//! The one table of all directives of ha.cf: it drives parsing, suggestions, docs/reference.md and the man page ha.cf(5).
-//! Not here: what is done with the values (ha_cf.rs); the `#@` words (extension/table.rs).
+//! The table of ha.cf directives. It drives the parser, spelling suggestions, docs/reference.md and ha.cf(5).
 
-/// How the values of a directive are written.
+/// The syntax of a directive's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     /// One or more node names.
     Nodes,
-    /// A time.
+    /// A duration.
     Time,
     /// One or more network interfaces.
     Devices,
     /// `dev group port ttl loop`.
     Mcast,
-    /// The same for IPv6.
+    /// `dev group port hops loop`, for IPv6.
     Mcast6,
     /// `dev host`.
     Ucast,
-    /// The same for IPv6.
+    /// `dev host`, for IPv6.
     Ucast6,
     /// One or more paths of serial ports.
     Ttys,
-    /// A speed of a serial line.
+    /// A baud rate.
     Baud,
     /// A UDP port.
     Port,
     /// `on`, `off` or `legacy`.
     Failback,
-    /// A boolean that stands for `auto_failback`.
+    /// A boolean that is translated to `auto_failback`.
     NiceFailback,
     /// An absolute path.
     Path,
     /// A syslog facility or `none`.
     Facility,
-    /// A whole number from 0 to this.
+    /// An integer from 0 to the given maximum.
     Number(u32),
     /// true/on/yes/y/1 or false/off/no/n/0.
     Boolean,
@@ -44,35 +43,35 @@ pub enum Form {
     Pings,
     /// `name host...`: one ping node.
     PingGroup,
-    /// The rest of the line, whatever it is.
+    /// Free text up to the end of the line.
     Line,
 }
 
-/// What happens to a directive here.
+/// The level of support for a directive, with its text for the manual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It does what the text says; the default stands in it.
+    /// Supported. The text describes the directive and its default.
     Works(&'static str),
-    /// Read and ignored; nothing is lost by that. The text says why.
+    /// Ignored without loss of function. The text gives the reason.
     Needless(&'static str),
-    /// Read and ignored, and something that the owner wanted is missing. The text says what.
+    /// Ignored, and the requested feature is unavailable. The text names that feature.
     Missing(&'static str),
-    /// Refused. The text says what to write instead.
+    /// Rejected with an error. The text gives the alternative.
     Refused(&'static str),
 }
 
-/// One directive.
+/// The definition of a directive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Directive {
     pub name: &'static str,
     pub form: Form,
     pub effect: Effect,
-    /// A line that is right.
+    /// A valid example line, or empty if there is none.
     pub example: &'static str,
 }
 
 impl Directive {
-    /// A second line of it adds to the first instead of replacing it.
+    /// Returns whether repeated lines accumulate instead of overriding each other.
     pub fn adds_up(&self) -> bool {
         use Form::*;
         matches!(
@@ -81,14 +80,14 @@ impl Directive {
         )
     }
 
-    /// What becomes of it, in the words of the table.
+    /// Returns the description for the manual.
     pub fn text(&self) -> &'static str {
         match self.effect {
             Effect::Works(text) | Effect::Needless(text) | Effect::Missing(text) | Effect::Refused(text) => text,
         }
     }
 
-    /// Its line names a device that switches nodes off, and may hold a password.
+    /// Returns whether the directive defines a fence device, and so may contain a password.
     pub fn fences(&self) -> bool {
         self.name.starts_with("stonith")
     }
@@ -112,172 +111,193 @@ const fn refused(name: &'static str, form: Form, example: &'static str, instead:
     Directive { name, form, effect: Effect::Refused(instead), example }
 }
 
-const PACEMAKER: &str = "it belongs to Pacemaker, which is not used with haresources";
-const COMPRESSION: &str = "messages are small and are sent as they are";
-const LOGD: &str = "logs are written without a log daemon in between";
-const CORES: &str = "core dumps are left to the system (coredumpctl, /proc/sys/kernel/core_pattern)";
+const PACEMAKER: &str = "only Pacemaker uses this directive, and Systole does not run Pacemaker";
+const COMPRESSION: &str = "Systole's messages are small and never compressed";
+const LOGD: &str = "Systole writes its logs directly, without ha_logd";
+const CORES: &str = "the operating system handles core dumps (see coredumpctl and /proc/sys/kernel/core_pattern)";
 const OFF: &[&str] = &["off", "no", "false", "n", "0"];
 
-/// All of them, in the order in which a manual would tell them.
+/// All directives, in the order of the manual.
 pub const DIRECTIVES: &[Directive] = &[
-    works("node", Form::Nodes, "node alpha beta", "the nodes of the cluster, as `uname -n` names them"),
-    works("keepalive", Form::Time, "keepalive 2", "time between two beats; 1 s without the line"),
+    works("node", Form::Nodes, "node alpha beta", "the names of the cluster nodes, as printed by `uname -n`"),
+    works("keepalive", Form::Time, "keepalive 2", "interval between heartbeats (default: 1 s)"),
     works(
         "warntime",
         Form::Time,
         "warntime 6",
-        "a beat that is this late is told in the log; half of `deadtime` without the line",
+        "log a warning after this long without a heartbeat (default: half of `deadtime`)",
     ),
     works(
         "deadtime",
         Form::Time,
         "deadtime 10",
-        "a node counts as dead after this silence on all links together; 30 s without the line",
+        "declare a node dead after this long without a heartbeat on any link (default: 30 s)",
     ),
     works(
         "initdead",
         Form::Time,
         "initdead 60",
-        "the same for a node that was not heard since this one started, and may still be booting; without the line `deadtime` or twice that, for short ones 12 s",
+        "how long to wait at startup for a node that may still be booting (default: 12 s if `deadtime` is below \
+         6 s, twice `deadtime` up to 10 s, otherwise `deadtime`)",
     ),
     works(
         "auto_failback",
         Form::Failback,
         "auto_failback on",
-        "`on`: a group goes home when its home has been well for a whole `deadtime`; `off`: it stays where it is; `legacy`, also without the line: as `on`, but beside a Heartbeat neither `hb_standby` nor `hb_takeover` works",
+        "`on`: a group fails back once its home node has been healthy for `deadtime`; `off`: the group stays \
+         where it is; `legacy` (the default): like `on`, but `hb_standby` and `hb_takeover` do not work if the \
+         peer runs Heartbeat",
     ),
     works(
         "nice_failback",
         Form::NiceFailback,
         "auto_failback off",
-        "an old name: `nice_failback on` is `auto_failback off`",
+        "deprecated: `nice_failback on` means `auto_failback off`",
     ),
-    works("udpport", Form::Port, "udpport 694", "port of the links below this line; 694 without it"),
-    works("bcast", Form::Devices, "bcast eth0", "beats by broadcast on these interfaces"),
-    works("udp", Form::Devices, "bcast eth0", "an old name of `bcast`"),
+    works("udpport", Form::Port, "udpport 694", "UDP port for the links defined after this line (default: 694)"),
+    works("bcast", Form::Devices, "bcast eth0", "send heartbeats by broadcast on these interfaces"),
+    works("udp", Form::Devices, "bcast eth0", "deprecated alias of `bcast`"),
     works(
         "mcast",
         Form::Mcast,
         "mcast eth0 225.0.0.1 694 1 0",
-        "beats by multicast: interface, group, port, hops, and 1 to hear oneself",
+        "send heartbeats by multicast; the values are interface, multicast group, port, TTL and loopback (0 or 1)",
     ),
-    works("mcast6", Form::Mcast6, "mcast6 eth0 ff02::694 694 1 0", "the same over IPv6"),
+    works("mcast6", Form::Mcast6, "mcast6 eth0 ff02::694 694 1 0", "like `mcast`, for IPv6"),
     works(
         "ucast",
         Form::Ucast,
         "ucast eth0 192.168.1.2",
-        "beats to one address; the line that names an address of this machine is passed over, so all nodes can have the same lines",
+        "send heartbeats by unicast to this address; a node skips the line with its own address, so all nodes \
+         can share one ha.cf",
     ),
-    works("ucast6", Form::Ucast6, "ucast6 eth0 fd00::2", "the same over IPv6"),
+    works("ucast6", Form::Ucast6, "ucast6 eth0 fd00::2", "like `ucast`, for IPv6"),
     works(
         "baud",
         Form::Baud,
         "baud 19200",
-        "speed of the serial lines below this line, 9600 to 460800; 19200 without it",
+        "speed of the serial links defined after this line, 9600 to 460800 baud (default: 19200)",
     ),
-    works("serial", Form::Ttys, "serial /dev/ttyS0", "beats over serial ports"),
-    works("logfile", Form::Path, "logfile /var/log/ha-log", "the log goes to this file"),
-    works("debugfile", Form::Path, "debugfile /var/log/ha-debug", "the same, with lines that only developers need"),
+    works("serial", Form::Ttys, "serial /dev/ttyS0", "send heartbeats over these serial ports"),
+    works("logfile", Form::Path, "logfile /var/log/ha-log", "write the log to this file"),
+    works(
+        "debugfile",
+        Form::Path,
+        "debugfile /var/log/ha-debug",
+        "write the log, including debug messages, to this file",
+    ),
     works(
         "logfacility",
         Form::Facility,
         "logfacility local0",
-        "the log goes to syslog with this facility, or `none`; `daemon` where no line names a log",
+        "log to syslog with this facility, or `none` (default: `daemon`, if no other log destination is set)",
     ),
-    works("debug", Form::Number(255), "debug 0", "above 0 the log tells more"),
-    works("watchdog", Form::Path, "watchdog /dev/watchdog", "a device that restarts a machine which hangs"),
+    works("debug", Form::Number(255), "debug 0", "a value above 0 enables debug messages"),
+    works("watchdog", Form::Path, "watchdog /dev/watchdog", "watchdog device that reboots the node if it hangs"),
     works(
         "realtime",
         Form::Boolean,
         "realtime on",
-        "heart runs in the real-time class and locks its memory, so that beats are punctual; `on` without the line",
+        "use real-time scheduling and locked memory, so that load does not delay heartbeats (default: `on`)",
     ),
-    works("rtprio", Form::Number(99), "rtprio 50", "its priority, 1 to 99; 10 without the line"),
-    works("env", Form::Environment, "env NAME=VALUE", "scripts find it as `HA_NAME`"),
+    works("rtprio", Form::Number(99), "rtprio 50", "real-time priority, 1 to 99 (default: 10)"),
+    works("env", Form::Environment, "env NAME=VALUE", "set the environment variable `HA_NAME` for resource scripts"),
     works(
         "deadping",
         Form::Time,
         "deadping 10",
-        "a ping node counts as dead after this silence; `deadtime` without the line",
+        "declare a ping node dead after this long without a reply (default: `deadtime`)",
     ),
     works(
         "ping",
         Form::Pings,
         "ping 192.168.1.1",
-        "hosts outside the cluster that are pinged with each beat: the node that reaches more of them gets the groups; IPv4 only",
+        "IPv4 hosts outside the cluster to ping with each heartbeat; groups run on the node that reaches the \
+         most of them",
     ),
     works(
         "ping_group",
         Form::PingGroup,
         "ping_group gw 192.168.1.1 192.168.1.2",
-        "several hosts that count as one ping node: a name, then the hosts, of which one has to answer",
+        "a name followed by several hosts, which count as one ping node that is up while any of them replies",
     ),
     works(
         "stonith",
         Form::Line,
         "stonith baytech /etc/ha.d/baytech",
-        "a plugin of cluster-glue and the file with its parameters: it resets a silent node before its groups are taken",
+        "a cluster-glue STONITH plugin and its parameter file; fences an unreachable node before failover",
     ),
     works(
         "stonith_host",
         Form::Line,
         "stonith_host * rps10 /dev/ttyS1 alpha 0",
-        "the same with the parameters in the line; only the host that is named uses it, with `*` every host",
+        "like `stonith`, with inline parameters; the first value is the node that uses the device, or `*` for \
+         all nodes",
     ),
     missing(
         "respawn",
         Form::Line,
         "respawn root /usr/local/bin/helper",
-        "no helper programs are started; give this one to the init system",
+        "Systole does not start helper programs; run the program from the init system instead",
     ),
     missing(
         "failfast",
         Form::Line,
         "failfast root /usr/local/bin/helper",
-        "no helper programs are started, and no machine is rebooted when one ends",
+        "Systole does not start helper programs, and does not reboot the node when one exits",
     ),
-    missing("quorum_server", Form::Line, "quorum_server arbiter", "no quorum server is asked"),
+    missing(
+        "quorum_server",
+        Form::Line,
+        "quorum_server arbiter",
+        "Systole does not use Heartbeat's quorum server; use `#@ witness` instead",
+    ),
     refused(
         "hbaping",
         Form::Line,
         "",
-        "this kind of link is not built, here as in Heartbeat; use bcast, mcast, ucast or serial",
+        "neither Systole nor Heartbeat supports this link type; use bcast, mcast, ucast or serial",
     ),
-    refused("normalpoll", Form::Line, "", "this was never compiled into Heartbeat; take the line out"),
+    refused("normalpoll", Form::Line, "", "Heartbeat never supported this directive either; remove the line"),
     refused(
         "crm",
         Form::Only(OFF),
         "crm off",
-        "resources are run from haresources; write `crm off`, or use Pacemaker with corosync",
+        "Systole manages resources from haresources only; set `crm off`, or use Pacemaker with Corosync",
     ),
     refused(
         "pacemaker",
         Form::Only(OFF),
         "pacemaker off",
-        "resources are run from haresources; write `pacemaker off`, or use Pacemaker with corosync",
+        "Systole manages resources from haresources only; set `pacemaker off`, or use Pacemaker with Corosync",
     ),
     refused(
         "autojoin",
         Form::Only(&["none"]),
         "autojoin none",
-        "nodes join only by a `node` line; write `autojoin none` and a `node` line for each",
+        "nodes cannot join automatically; set `autojoin none` and list every node in a `node` line",
     ),
     needless("use_logd", Form::Boolean, "use_logd off", LOGD),
     needless("conn_logd_time", Form::Time, "conn_logd_time 60", LOGD),
-    needless("syslogmsgfmt", Form::Boolean, "syslogmsgfmt on", "log files always have the format of syslog"),
+    needless("syslogmsgfmt", Form::Boolean, "syslogmsgfmt on", "log files always use the syslog format"),
     needless(
         "log_badpack",
         Form::Boolean,
         "log_badpack on",
-        "refused frames are always counted, and logged at a bounded rate",
+        "rejected packets are always counted and logged, with a rate limit",
     ),
     needless(
         "apiauth",
         Form::Line,
         "apiauth cl_status uid=hacluster",
-        "the control socket belongs to root and the group haclient",
+        "access to the control socket is always limited to root and the group haclient",
     ),
-    needless("msgfmt", Form::Only(&["classic", "netstring"]), "msgfmt netstring", "both forms are understood always"),
+    needless(
+        "msgfmt",
+        Form::Only(&["classic", "netstring"]),
+        "msgfmt netstring",
+        "both message formats are always accepted",
+    ),
     needless("compression", Form::Only(&["zlib", "bz2"]), "compression zlib", COMPRESSION),
     needless("compression_threshold", Form::Number(u32::MAX), "compression_threshold 2", COMPRESSION),
     needless("traditional_compression", Form::Boolean, "traditional_compression off", COMPRESSION),
@@ -285,31 +305,26 @@ pub const DIRECTIVES: &[Directive] = &[
         "max_rexmit_delay",
         Form::Number(u32::MAX),
         "max_rexmit_delay 250",
-        "lost messages are asked for at once; each beat carries the whole state",
+        "retransmissions are requested immediately, and each heartbeat carries the full state",
     ),
     needless(
         "hbgenmethod",
         Form::Only(&["file", "time"]),
         "hbgenmethod file",
-        "generations are kept in a file and grow even when that or the clock is lost",
+        "the generation number is stored in a file, and still increases if the file is lost or the clock is reset",
     ),
     needless(
         "uuidfrom",
         Form::Only(&["file", "nodename"]),
         "uuidfrom file",
-        "the identity is kept in the state directory",
+        "the node's UUID is always stored in the state directory",
     ),
-    needless("memreserve", Form::Number(u32::MAX), "memreserve 6500", "memory is taken and locked at the start"),
+    needless("memreserve", Form::Number(u32::MAX), "memreserve 6500", "memory is allocated and locked at startup"),
     needless("coredumps", Form::Boolean, "coredumps on", CORES),
     needless("coreroot", Form::Path, "coreroot /var/lib/heartbeat/cores", CORES),
-    needless("cluster", Form::Line, "cluster linux-ha", "it is a name without a use, here as in Heartbeat"),
-    needless("hopfudge", Form::Number(255), "hopfudge 1", "frames are not passed on from node to node"),
-    needless(
-        "use_apphbd",
-        Form::Boolean,
-        "use_apphbd off",
-        "there is no application heartbeat daemon to register with",
-    ),
+    needless("cluster", Form::Line, "cluster linux-ha", "neither Systole nor Heartbeat uses the cluster name"),
+    needless("hopfudge", Form::Number(255), "hopfudge 1", "nodes do not forward each other's messages"),
+    needless("use_apphbd", Form::Boolean, "use_apphbd off", "Systole has no application heartbeat daemon (apphbd)"),
     needless("crm_daemon_dir", Form::Path, "crm_daemon_dir /usr/lib/pacemaker", PACEMAKER),
     needless("crmd_spawns_pengine", Form::Boolean, "crmd_spawns_pengine off", PACEMAKER),
     needless("record_config_changes", Form::Boolean, "record_config_changes on", PACEMAKER),

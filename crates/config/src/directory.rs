@@ -1,5 +1,4 @@
-//! The directory of the three files: who may change it, and whether another one holds files that nobody reads.
-//! Not here: the files.
+//! Checks the permissions of the configuration directory, and warns about ignored files in the alternative directory.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::surroundings::Surroundings;
@@ -11,7 +10,7 @@ pub(crate) fn check(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diag
     owned(authkeys, around, found);
 }
 
-/// A user who may write to the directory can replace these files.
+/// Warns if other users can write to the directory, because they could replace the files in it.
 fn owned(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
     let (Some(facts), Some(path)) = (around.directory, authkeys.parent()) else { return };
     let mut report = |code, message: String, cure: String| {
@@ -20,16 +19,16 @@ fn owned(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
     };
     let shown = path.display();
     if facts.mode & 0o022 != 0 {
-        let message = format!("others may put files of their own into {shown}; root runs what they name");
+        let message = format!("{shown} is writable by other users, who could use it to run commands as root");
         report("directory-writable", message, format!("chmod go-w {shown}"));
     }
     if facts.uid != 0 && facts.uid != around.my_uid {
-        let message = format!("{shown} belongs to user {}, who may replace the files in it", facts.uid);
+        let message = format!("{shown} is owned by uid {}, who can replace the configuration files", facts.uid);
         report("directory-owner", message, format!("chown root {shown}"));
     }
 }
 
-/// Two directories hold files of one name: somebody may be editing the wrong one.
+/// Warns about a file that exists in both directories, because the user may be editing the wrong one.
 fn unread(path: &Path, read: &Path) -> Diagnostic {
     let kind = match path.file_name().and_then(|name| name.to_str()) {
         Some("haresources") => FileKind::Haresources,
@@ -37,8 +36,7 @@ fn unread(path: &Path, read: &Path) -> Diagnostic {
         _ => FileKind::HaCf,
     };
     let (read, other) = (read.display(), path.parent().unwrap_or(path).display());
-    let message =
-        format!("{} is not read: the files in force are those of {read}, which say something else", path.display());
+    let message = format!("{} is ignored, and differs from the configuration in use in {read}", path.display());
     Diagnostic::of_file(Severity::Warning, "file-not-read", kind, path, message)
-        .note(format!("move into {read} what is right, remove {other}, then: ln -s {read} {other}"))
+        .note(format!("merge your changes into {read}, remove {other}, then run: ln -s {read} {other}"))
 }

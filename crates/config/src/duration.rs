@@ -1,24 +1,24 @@
-//! Times as people write them in ha.cf: Heartbeat's (`2`, `1.5`, `500ms`, `250us`) and `s`, `sec`, `m`, `min`, `h`.
-//! Not here: which times fit together (timing.rs).
+//! Parses and formats durations: Heartbeat's syntax (`2`, `1.5`, `500ms`, `250us`), plus the units `s`, `sec`, `m`,
+//! `min` and `h`.
 
 use std::time::Duration;
 
-/// Why a text is no time.
+/// The reason why a duration is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TimeError {
-    #[error("this is not a number")]
+    #[error("not a number")]
     NotANumber,
-    #[error("this unit is not known; us, ms, s, m and h are")]
+    #[error("unknown time unit; use us, ms, s, m or h")]
     UnknownUnit,
-    #[error("this is finer than a microsecond")]
+    #[error("a duration must be a whole number of microseconds")]
     TooFine,
-    #[error("this is longer than a year")]
+    #[error("a duration cannot exceed one year")]
     TooLong,
 }
 
 const MICROS_MAX: u128 = 366 * 24 * 3600 * 1_000_000;
 
-/// Exact to the microsecond; a bare number is seconds.
+/// Parses a duration with microsecond precision. A number without a unit is in seconds.
 ///
 /// # Errors
 /// [`TimeError`]; signs, exponents and a missing number are [`TimeError::NotANumber`].
@@ -31,7 +31,7 @@ pub fn parse(text: &str) -> Result<Duration, TimeError> {
         "us" | "usec" => 1,
         "m" | "min" => 60_000_000,
         "h" => 3_600_000_000,
-        // Heartbeat takes anything that begins with `ms`; `msec` is the one that is met.
+        // Heartbeat accepts any unit that starts with `ms`; `msec` occurs in real files.
         _ if unit.starts_with("ms") && unit.bytes().all(|b| b.is_ascii_alphabetic()) => 1_000,
         _ if number.is_empty() => return Err(TimeError::NotANumber),
         _ => return Err(TimeError::UnknownUnit),
@@ -59,12 +59,21 @@ pub fn parse(text: &str) -> Result<Duration, TimeError> {
     u64::try_from(scaled / scale).map(Duration::from_micros).map_err(|_| TimeError::TooLong)
 }
 
-/// As Heartbeat reads it too: whole seconds bare, else `ms` or `us`.
+/// Formats a duration in a syntax that Heartbeat also accepts: whole seconds without a unit, otherwise `ms` or `us`.
 pub fn show(time: Duration) -> String {
     match (time.as_micros() % 1_000_000, time.as_micros() % 1_000) {
         (0, _) => time.as_secs().to_string(),
         (_, 0) => format!("{}ms", time.as_millis()),
         _ => format!("{}us", time.as_micros()),
+    }
+}
+
+/// Formats a duration for a message, always with its unit: `2 s`, `200 ms`.
+pub fn with_unit(time: Duration) -> String {
+    match (time.as_micros() % 1_000_000, time.as_micros() % 1_000) {
+        (0, _) => format!("{} s", time.as_secs()),
+        (_, 0) => format!("{} ms", time.as_millis()),
+        _ => format!("{} us", time.as_micros()),
     }
 }
 

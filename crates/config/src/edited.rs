@@ -1,5 +1,4 @@
-//! Where a file says something else than an earlier text of it. Remarks, blanks and the way in which it was saved do not count.
-//! Not here: which text is in force.
+//! Finds the first significant difference between two versions of a file, ignoring comments, whitespace and encoding.
 
 use crate::diagnostic::FileKind;
 use crate::sources::SourceFile;
@@ -7,16 +6,16 @@ use crate::text;
 use crate::tokens::ExtensionLine;
 use crate::words::{blank, lines, words};
 
-/// The first difference.
+/// The first difference between two versions of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Edited {
-    /// This line of the later text is new or another one. The word is its first.
+    /// An added, changed or moved line: its number in the new version, and its first word.
     Line(usize, String),
-    /// A line that began with this word is gone.
+    /// A removed line, identified by its first word.
     Gone(String),
 }
 
-/// What is different in the later text; nothing where both mean the same.
+/// Returns the first difference, or `None` if the two versions are equivalent.
 pub fn edited(kind: FileKind, before: &SourceFile, after: &SourceFile) -> Option<Edited> {
     let (before, after) = (meaning(kind, before), meaning(kind, after));
     let mut left: Vec<&Vec<String>> = before.iter().map(|(_, words)| words).collect();
@@ -29,11 +28,11 @@ pub fn edited(kind: FileKind, before: &SourceFile, after: &SourceFile) -> Option
             moved = Some(line());
         }
     }
-    // A line that is gone moves those behind it.
+    // Prefer a removal to a move, because removing a line shifts all later lines.
     left.first().map(|words| Edited::Gone(words[0].clone())).or(moved)
 }
 
-/// The lines that are no remark, with their numbers.
+/// Returns the number and words of each line that is not empty or a comment.
 fn meaning(kind: FileKind, file: &SourceFile) -> Vec<(usize, Vec<String>)> {
     let plain = text::plain(file, kind, &mut Vec::new()).unwrap_or_else(|| file.clone());
     let said = |(number, line): (usize, crate::words::Line<'_>)| {

@@ -1,5 +1,5 @@
-//! `#@` lines: words that Heartbeat takes for comments. `#@?` asks to skip what is not known.
-//! Not here: the table of the words (table.rs); what the words do: those few that exist are handed to the reader of the file.
+//! Parses `#@` settings, which Heartbeat ignores as comments. A line that starts with `#@?` is skipped if it is not
+//! understood. The parser of each file applies the results.
 
 pub(crate) mod almost;
 pub mod fence;
@@ -26,47 +26,47 @@ use std::time::Duration;
 use systole_core::{FastDead, Probing, Retries};
 use table::Place;
 
-/// A word behind `#@` in haresources that is understood.
+/// A parsed `#@` setting of haresources. It applies to the preceding group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum GroupWord {
-    /// `name=web`: how people call the group above.
+    /// `name=web`: the display name.
     Name(String),
-    /// `retries=2/5m`: for the group above.
+    /// `retries=2/5m`: the restart limit.
     Retries(Retries),
-    /// `warm=yes`: for all services of the group above.
+    /// `warm=yes`: whether the group's services run on every node.
     Warm(Spanned<bool>),
-    /// `follow=http://127.0.0.1:8008/primary`: the group above runs where that says yes.
+    /// `follow=http://127.0.0.1:8008/primary`: the group runs on the node where this check succeeds.
     Follow(Spanned<Check>),
-    /// `nodes=a,b,c`: where the group above may run, best first.
+    /// `nodes=a,b,c`: the allowed nodes, in order of preference.
     Nodes(Spanned<String>),
-    /// `RESOURCE: monitor=15s ...`: for one resource of it.
+    /// `RESOURCE: monitor=15s ...`: options for one resource.
     About(Box<About>),
 }
 
-/// A line behind `#@` in ha.cf that is understood.
+/// A parsed `#@` setting of ha.cf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HaCfWord {
-    /// `probe on|off|warn`: whether the wire is asked before a group is taken because of silence.
+    /// `probe on|off|warn`: whether to send an ARP probe before failing over from an unreachable node.
     Probe(Probing),
-    /// `expire on|off`: whether the kernel takes addresses away that nobody refreshes.
+    /// `expire on|off`: whether service addresses expire unless they are refreshed.
     Expire(bool),
-    /// `fastdead off|auto|TIME`: whether a verdict may come before deadtime, and its floor.
+    /// `fastdead off|auto|TIME`: whether a node may be declared dead before deadtime, and the minimum timeout.
     FastDead(FastDead),
-    /// `outside on|off`: whether neighbours are asked whom they still see.
+    /// `outside on|off`: whether to probe neighbours to find out which node is still reachable.
     Outside(bool),
-    /// `profile tutorial|default|fast|fastest`: the times that no line gives.
+    /// `profile tutorial|default|fast|fastest`: the preset of timeouts.
     Profile(Spanned<Profile>),
     /// `ping gateway`: the router of the default route is a ping node.
     PingGateway(Word),
-    /// `web ADDRESS:PORT`: where the page for browsers is served; nowhere where it says `off`.
+    /// `web ADDRESS:PORT`: the listen addresses of the status page; empty for `off`.
     Web(Vec<SocketAddr>),
-    /// `notify RECEIVER...`: who is told when something happens.
+    /// `notify RECIPIENT...`: the recipients of notifications.
     Notify(Vec<notify::Receiver>),
-    /// `witness NAME|FOLDER`: the third voice of a pair.
+    /// `witness NAME|STORE`: the third vote of a two-node cluster.
     Witness(Spanned<witness::Witness>),
-    /// `fence NODE KIND NAME=VALUE...`: a device that switches that node off.
+    /// `fence NODE KIND NAME=VALUE...`: a fence device for that node.
     Fence(Box<fence::Said>),
-    /// `monitor`, `timeout`, `retries`, `stop-fail`: for all services.
+    /// `monitor`, `timeout`, `retries`, `stop-fail`: defaults for all services.
     Services(Box<Usual>),
 }
 
@@ -77,14 +77,24 @@ const WITNESS: &str = "witness";
 const FENCE: &str = "fence";
 const PROFILE: &str = "profile";
 const FASTDEAD: &str = "fastdead";
+/// The settings of ha.cf that have a single value, so that a second line overrides the first.
+pub(crate) const SINGLE_VALUED: [&str; 8] =
+    [PROFILE, FASTDEAD, "outside", "probe", "expire", "monitor", "retries", "stop-fail"];
 const FASTDEAD_MIN: Duration = Duration::from_millis(50);
 
-/// A `#@` line of ha.cf; one that is not understood is a fault, or with `#@?` a note.
-pub(crate) fn ha_cf(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
+/// Parses a `#@` line of ha.cf. An unknown setting is an error, or a note after `#@?`. `users` lists the local mail
+/// recipients.
+pub(crate) fn ha_cf(
+    page: Page<'_>,
+    line: &ExtensionLine,
+    users: &[String],
+    found: &mut Vec<Diagnostic>,
+) -> Option<HaCfWord> {
     let (maybe, words) = (line.optional, line.words());
     let Some((word, values)) = words.split_first() else {
         found.push(
-            page.at(Severity::Error, "empty-extension", &line.marker, "`#@` without a word").label("nothing follows"),
+            page.at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
+                .label("empty setting"),
         );
         return None;
     };
@@ -93,10 +103,9 @@ pub(crate) fn ha_cf(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagno
     }
     let Some(known) = table::find(Place::HaCf, &word.text) else {
         let known: Vec<&str> = table::names(Place::HaCf).chain(table::names(Place::Services)).collect();
-        let diagnostic = unknown(page, word, maybe)
-            .note(format!("the `#@` words of ha.cf in this version are: {}", known.join(", ")));
+        let diagnostic = unknown(page, word, maybe).note(format!("valid `#@` settings in ha.cf: {}", known.join(", ")));
         found.push(match nearest(&word.text, known) {
-            Some(near) if !maybe => diagnostic.label(format!("probably `{near}` was meant")),
+            Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}`?")),
             _ => diagnostic,
         });
         return None;
@@ -105,12 +114,12 @@ pub(crate) fn ha_cf(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagno
         WEB => return web::ha_cf(page, values, found).map(HaCfWord::Web),
         WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfWord::Witness),
         FENCE => return fence::ha_cf(page, word, &line.tokens[1..], found).map(|said| HaCfWord::Fence(said.into())),
-        // Released versions start with this line, as they take the comment for receivers.
+        // Only a warning: released versions accept this line, because they read the comment as recipients.
         NOTIFY if values.is_empty() && !line.comment.is_empty() => {
-            found.push(page.at_masked(Severity::Warning, "missing-value", &word.span, "`#@ notify` names no receiver"));
+            found.push(page.at_masked(Severity::Warning, "missing-value", &word.span, "`#@ notify` has no recipient"));
             return None;
         }
-        NOTIFY => return notify::ha_cf(page, word, &line.tokens[1..], found).map(HaCfWord::Notify),
+        NOTIFY => return notify::ha_cf(page, word, &line.tokens[1..], users, found).map(HaCfWord::Notify),
         _ => {}
     }
     if let Some(time) =
@@ -122,23 +131,31 @@ pub(crate) fn ha_cf(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagno
     choice(page, (known.name, value), &words, found)
 }
 
-/// A word that takes one of a few values.
+/// Converts a validated name and keyword value into a setting.
 fn choice(page: Page<'_>, said: (&str, &str), words: &[Word], found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
     let (word, values) = words.split_first()?;
     let less = |what: &str| page.at(Severity::Note, "less-protected", &word.span, what.to_owned());
     match said {
         ("probe", "warn") => {
-            found.push(less("the wire is asked, but what it says is only told: filtered heartbeats make two owners"));
+            found.push(less(
+                "with `#@ probe warn`, an address conflict is only logged: a firewall that blocks heartbeats \
+                 causes a split brain",
+            ));
             Some(HaCfWord::Probe(Probing::Warn))
         }
         ("probe", "off") => {
-            found.push(less("the wire is not asked before a takeover: filtered heartbeats make two owners"));
+            found.push(less(
+                "with `#@ probe off`, no ARP probe precedes a failover: a firewall that blocks heartbeats \
+                 causes a split brain",
+            ));
             Some(HaCfWord::Probe(Probing::Off))
         }
         ("probe", _) => Some(HaCfWord::Probe(Probing::On)),
         ("expire", "off") => {
-            found
-                .push(less("addresses stay for ever: a killed or hung daemon keeps its own, and the other node waits"));
+            found.push(less(
+                "with `#@ expire off`, a node whose daemon hangs or is killed keeps its service addresses, \
+                     which blocks failover",
+            ));
             Some(HaCfWord::Expire(false))
         }
         ("outside", value) => Some(HaCfWord::Outside(value == "on")),
@@ -153,7 +170,7 @@ fn choice(page: Page<'_>, said: (&str, &str), words: &[Word], found: &mut Vec<Di
     }
 }
 
-/// From the first word to the last one.
+/// Returns the span that covers all `words`.
 fn word_span(words: &[Word]) -> Range<usize> {
     match words {
         [first, .., last] => first.span.start..last.span.end,
@@ -162,75 +179,76 @@ fn word_span(words: &[Word]) -> Range<usize> {
     }
 }
 
-/// `fastdead` with a time of the owner's own.
+/// Parses the minimum timeout of `#@ fastdead TIME`.
 fn floor(page: Page<'_>, time: &Word, values: &[Word], found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
     let bad = |message: String, label: String| {
         page.at(Severity::Error, "bad-value", &time.span, message)
             .label(label)
-            .note("off, auto, or a time: 400ms, 1.5".to_owned())
+            .note("expected off, auto, or a duration such as 400ms".to_owned())
     };
     if let Some(second) = values.get(1) {
         let message = "`#@ fastdead` takes one value";
-        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("one too many"));
+        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
         return None;
     }
     match duration::parse(&time.text) {
         Ok(floor) if floor >= FASTDEAD_MIN => Some(HaCfWord::FastDead(FastDead::AtLeast(floor))),
         Ok(_) => {
-            let label = "below what any machine keeps up: 50ms is the least".to_owned();
-            found.push(bad(format!("`#@ fastdead` cannot be `{}`", time.text), label));
+            let label = "the minimum is 50ms".to_owned();
+            found.push(bad(format!("invalid value `{}` for `#@ fastdead`", time.text), label));
             None
         }
         Err(error) => {
-            found.push(bad(format!("`#@ fastdead` cannot be `{}`", time.text), error.to_string()));
+            found.push(bad(format!("invalid value `{}` for `#@ fastdead`", time.text), error.to_string()));
             None
         }
     }
 }
 
-/// The one value of a word, from those that it may have.
+/// Returns the setting's value if there is exactly one and it is in `allowed`. Otherwise reports an error.
 fn one_of<'w>(
     page: Page<'_>,
     (word, values): (&Word, &'w [Word]),
     allowed: &[&str],
     found: &mut Vec<Diagnostic>,
 ) -> Option<&'w str> {
-    let (name, all) = (&word.text, format!("one of: {}", allowed.join(", ")));
+    let (name, all) = (&word.text, format!("expected one of: {}", allowed.join(", ")));
     let value = match values {
         [] => {
             let message = format!("`#@ {name}` needs a value");
-            found.push(
-                page.at(Severity::Error, "missing-value", &word.span, message).label("nothing follows").note(all),
-            );
+            found.push(page.at(Severity::Error, "missing-value", &word.span, message).label("missing value").note(all));
             return None;
         }
         [value] => value,
         [_, second, ..] => {
             let message = format!("`#@ {name}` takes one value");
-            found.push(page.at(Severity::Error, "several-values", &second.span, message).label("one too many"));
+            found.push(
+                page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"),
+            );
             return None;
         }
     };
     if !allowed.contains(&value.text.as_str()) {
-        let message = format!("`#@ {name}` cannot be `{}`", value.text);
+        let message = format!("invalid value `{}` for `#@ {name}`", value.text);
         let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message).note(all);
         found.push(match nearest(&value.text, allowed.iter().copied()) {
-            Some(near) => diagnostic.label(format!("probably `{near}` was meant")),
-            None => diagnostic.label("not known"),
+            Some(near) => diagnostic.label(format!("did you mean `{near}`?")),
+            None => diagnostic.label("unknown value"),
         });
         return None;
     }
     Some(&value.text)
 }
 
-/// The words behind `#@` that belong to the group above.
+/// Parses a `#@` line of haresources.
 pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagnostic>) -> Vec<GroupWord> {
     let maybe = line.optional;
     let words: Vec<Word> = line.tokens.iter().map(|token| literal::word(page, token, found)).collect();
     let mut understood = Vec::new();
     if words.is_empty() {
         found.push(
-            page.at(Severity::Error, "empty-extension", &line.marker, "`#@` without a word").label("nothing follows"),
+            page.at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
+                .label("empty setting"),
         );
     }
     if let Some((first, rest)) = words.split_first().filter(|(first, _)| first.text.ends_with(':')) {
@@ -245,8 +263,8 @@ pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<
                 continue;
             }
             Some(Err(why)) => {
-                let message = format!("`{}` is not understood", word.text);
-                found.push(literal::bad_value(page, word, &message).label(why));
+                let message = format!("invalid setting `{}`", word.text);
+                found.push(literal::bad_value(page, word, &message).label(why.to_string()));
                 continue;
             }
             None => {}
@@ -257,22 +275,22 @@ pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<
         }
         let known: Vec<String> = table::names(Place::Group).map(|name| format!("{name}=")).collect();
         let diagnostic = unknown(page, word, maybe).note(format!(
-            "the `#@` words of this version are: {}, and RESOURCE: with words about it",
+            "valid `#@` settings for a group: {}; for one resource, use `#@ RESOURCE: NAME=VALUE`",
             known.join(", ")
         ));
         let key = word.text.split('=').next().unwrap_or_default();
         found.push(match nearest(key, table::names(Place::Group)) {
-            Some(near) if !maybe => diagnostic.label(format!("probably `{near}=` was meant")),
+            Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
             _ => diagnostic,
         });
-        // What follows an unknown word may be its argument.
+        // Stop here: the following words may be arguments of the unknown setting.
         break;
     }
     understood
 }
 
-/// A word about the whole group whose value has a form of its own; nothing for any other word.
-fn of_group(word: &Word) -> Option<Result<GroupWord, watching::Bad>> {
+/// Parses `retries=`, `warm=`, `follow=` or `nodes=`. Returns `None` for any other word.
+fn of_group(word: &Word) -> Option<Result<GroupWord, watching::SettingError>> {
     let (name, value) = word.text.split_once('=')?;
     let span = word.span.clone();
     Some(match name {
@@ -284,19 +302,21 @@ fn of_group(word: &Word) -> Option<Result<GroupWord, watching::Bad>> {
     })
 }
 
-/// `#@` behind other words: Heartbeat's two parsers treat it differently, so nobody may.
+/// Builds the error for `#@` in the middle of a line. It is forbidden because Heartbeat's two parsers disagree about
+/// it.
 pub(crate) fn trailing(page: Page<'_>, span: &Range<usize>) -> Diagnostic {
-    page.at(Severity::Error, "extension-not-alone", span, "a `#@` word must stand on a line of its own")
-        .label("move this to its own line, below")
+    page.at(Severity::Error, "extension-not-alone", span, "a `#@` setting must be on a line of its own")
+        .label("move the setting to a new line")
 }
 
 fn unknown(page: Page<'_>, word: &Word, maybe: bool) -> Diagnostic {
-    let message = format!("the extension word `{}` is not known", word.text);
+    let message = format!("unknown `#@` setting `{}`", word.text);
     if maybe {
-        page.at(Severity::Note, "extension-skipped", &word.span, message).label("skipped, as `#@?` asks")
+        page.at(Severity::Note, "extension-skipped", &word.span, message)
+            .label("ignored, because `#@?` marks it as optional")
     } else {
         page.at(Severity::Error, "unknown-extension", &word.span, message)
-            .label("not known")
-            .note("write `#@?` if an older version may skip it")
+            .label("unknown setting")
+            .note("if the setting is for a newer version, start the line with `#@?` so that this version ignores it")
     }
 }

@@ -1,5 +1,4 @@
-//! All lines about devices together: which node each one switches off, and what speaks against them on this machine.
-//! Not here: a single line (extension/fence.rs).
+//! Assigns fence devices to nodes, and checks them against each other and against this host.
 
 use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
 use crate::extension::fence::{Device, Fence, Said, Trust, Value, Way, Whom, has_lines, is_secret};
@@ -15,11 +14,12 @@ const UNKNOWN_NODE: &str = "fence-unknown-node";
 /// Plugins of cluster-glue whose parameters hold no password.
 const OPEN: &str = "null ssh suicide meatware rps10 rcd_serial apcsmart nw_rpc100s ibmhmc external/ssh external/libvirt \
                     external/xen0 external/xen0-ha external/kdumpcheck";
-/// They hand the password to ipmitool as an argument.
+/// Agents that pass the password to ipmitool on the command line.
 const IPMITOOL: &str =
     "fence_ipmilan fence_ipmilanplus fence_idrac fence_ilo3 fence_ilo4 fence_ilo5 fence_imm external/ipmi";
 
-/// The programs and files that the devices of ha.cf need; [`Surroundings::modes`] says what is there.
+/// Returns the programs and files that the fence devices need. The caller records their modes in
+/// [`Surroundings::modes`].
 pub fn paths_of_fences(sources: &Sources) -> Vec<PathBuf> {
     let Some(source) = sources::plain(&sources.ha_cf, FileKind::HaCf, &mut Vec::new()) else { return Vec::new() };
     if !has_lines(&String::from_utf8_lossy(&source.text)) {
@@ -34,7 +34,7 @@ pub fn paths_of_fences(sources: &Sources) -> Vec<PathBuf> {
     lines.iter().flat_map(|said| paths(&said.device)).collect()
 }
 
-/// The name in each fence line of this text of ha.cf that is in no `node` line.
+/// Returns the node names in fence lines that no `node` line defines.
 pub fn unknown_fence_nodes(ha_cf: &[u8]) -> Vec<String> {
     let source = Ok(SourceFile { path: PathBuf::new(), text: ha_cf.to_vec().into(), mode: 0, uid: 0 });
     let Some(source) = sources::plain(&source, FileKind::HaCf, &mut Vec::new()) else { return Vec::new() };
@@ -49,7 +49,7 @@ fn unknown_node<'s>(said: &'s Said, nodes: &[NodeName]) -> Option<&'s Word> {
     nodes::find(nodes, &word.text).is_none().then_some(word)
 }
 
-/// The devices that this node uses, and those that others use against it, in the order of the file.
+/// Returns the devices that this node uses, and those that peers use to fence it, in file order.
 pub(crate) fn of(lines: &[Said], nodes: &[NodeName], me: &NodeName) -> Vec<Fence> {
     let fences = |said: &Said| {
         let known = targets(said, nodes).filter(|node| *node == me || is_used(said, nodes, me));
@@ -72,7 +72,7 @@ fn is_used(said: &Said, nodes: &[NodeName], me: &NodeName) -> bool {
     !elsewhere && targets(said, nodes).any(|node| node != me)
 }
 
-/// All of it are warnings: a device that does not work makes a takeover wait, and loses nothing.
+/// Checks all fence lines. Problems are only warnings: a broken device delays a failover, but loses no data.
 pub(crate) fn check(
     source: &SourceFile,
     lines: &[Said],
@@ -83,9 +83,9 @@ pub(crate) fn check(
     let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
     for said in lines {
         if let Some(word) = unknown_node(said, nodes) {
-            let message = "ha.cf has no such node, so this line switches nothing off";
+            let message = "this fence device is never used, because its node is not defined in ha.cf";
             let label = match suggest::nearest(&word.text, nodes.iter().map(NodeName::as_str)) {
-                Some(near) => format!("probably `{near}` was meant"),
+                Some(near) => format!("did you mean `{near}`?"),
                 None => "not in a `node` line".to_owned(),
             };
             found.push(page.at_masked(Severity::Warning, UNKNOWN_NODE, &word.span, message).label(label));
@@ -101,27 +101,31 @@ pub(crate) fn check(
     let covered = |node: &&NodeName| lines.iter().any(|said| targets(said, nodes).any(|target| target == *node));
     let Some(one) = nodes.iter().find(covered) else { return };
     for node in nodes.iter().filter(|node| !covered(node)) {
-        let message = format!("{one} can be switched off, and {node} cannot: its groups are taken while it may write");
+        let message = format!(
+            "{one} has a fence device, but {node} has none: a failover can start while {node} is still writing"
+        );
         let diagnostic = Diagnostic::of_file(Severity::Warning, "fence-one-sided", page.file, page.path, message);
         found.push(diagnostic.note(format!("add a line: #@ fence {node} ...")));
     }
 }
 
-/// Warns of a line that was copied for another node and still names the first one's plug.
+/// Warns about a line that was copied for another node without changing the outlet.
 fn check_plugs(page: Page<'_>, lines: &[Said], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
     for (at, said) in lines.iter().enumerate() {
         let Some(node) = targets(said, nodes).next() else { continue };
         let twins = lines[..at].iter().filter(|earlier| earlier.device.is_same_plug(&said.device));
         if let Some(other) = twins.flat_map(|twin| targets(twin, nodes)).find(|other| *other != node) {
-            let message = format!("the fences of {other} and {node} name the same plug");
+            let message = format!("the fence devices of {other} and {node} control the same outlet or BMC");
             let diagnostic = page.at_masked(Severity::Warning, "fence-same-plug", &said.kind, message);
-            found
-                .push(diagnostic.note("one of them acts on the wrong machine: give each node its own address or plug"));
+            found.push(
+                diagnostic
+                    .note("fencing would power off the wrong node; give each node its own device address or outlet"),
+            );
         }
     }
 }
 
-/// The lines that [`check`] has found to name no node.
+/// Returns the numbers of the lines in which [`check`] found an unknown node.
 pub(crate) fn idle_lines(found: &[Diagnostic]) -> Vec<usize> {
     found
         .iter()
@@ -130,35 +134,43 @@ pub(crate) fn idle_lines(found: &[Diagnostic]) -> Vec<usize> {
         .collect()
 }
 
-/// A code, what is wrong, and what to do.
+/// A warning's code, message and advice.
 type Doubt = (&'static str, String, String);
 
 fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
     let (mut all, kind) = (Vec::new(), device.kind());
     let mut doubt = |code, message: &str, note: &str| all.push((code, message.to_owned(), note.to_owned()));
     if device.pretends() {
-        doubt("fence-pretends", &format!("{kind} says yes and switches nothing"), "it is for trials alone");
+        doubt(
+            "fence-pretends",
+            &format!("fence agent {kind} reports success without powering anything off"),
+            "use this agent only for testing",
+        );
     }
     if device.option(&["method"]).is_some_and(|method| method.eq_ignore_ascii_case("cycle")) {
-        let note = "take it out; it is not passed on, and the node is switched off, verified, then on";
-        doubt("fence-cycle", "`method=cycle` says yes before the power is off", note);
+        let note = "remove this option; Systole ignores it, and always powers off, verifies, then powers on";
+        doubt("fence-cycle", "`method=cycle` reports success before the node is powered off", note);
     }
     let has_password = match &device.way {
         Way::Agent { options, .. } => options.iter().any(|(name, _)| name.starts_with("passw")),
         _ => true,
     };
     if has_password && IPMITOOL.split(' ').any(|known| known == kind) {
-        let message =
-            format!("{kind} gives the password to ipmitool as an argument: for a moment `ps` shows it to all");
-        doubt("fence-password-in-ps", &message, "where the board speaks Redfish, use: #@ fence NODE fence_redfish ...");
+        let message = format!(
+            "{kind} passes the password to ipmitool on the command line, where any user can briefly see it \
+                 with `ps`"
+        );
+        doubt("fence-password-in-ps", &message, "if the BMC supports Redfish, use: #@ fence NODE fence_redfish ...");
     }
     if matches!(&device.way, Way::Http(http) if http.trust == Trust::Any) {
-        let message = "any certificate is believed: a stranger who answers in its place can say that the node is off";
-        doubt("fence-insecure", message, "write cacert=/FILE or pin=sha256//BASE64 in the place of `insecure=`");
+        let message = "the fence device's TLS certificate is not verified, so an attacker could report a running node as \
+             fenced";
+        doubt("fence-insecure", message, "replace `insecure=` with cacert=/FILE or pin=sha256//BASE64");
     }
     if source.mode & 0o044 != 0 && holds_secret(device) {
-        let note = format!("chmod go-r {}, or keep it in a file of its own: NAME=@/FILE", source.path.display());
-        doubt("fence-secret-readable", "this line seems to hold a secret, and others can read ha.cf", &note);
+        let note =
+            format!("run `chmod go-r {}`, or move the secret to a separate file: NAME=@/FILE", source.path.display());
+        doubt("fence-secret-readable", "this line appears to contain a secret, and other users can read ha.cf", &note);
     }
     all
 }
@@ -188,21 +200,26 @@ fn authority(device: &Device) -> Option<&Path> {
 }
 
 fn of_machine(device: &Device, around: &Surroundings) -> Vec<Doubt> {
-    let (mut all, waits) = (Vec::new(), "until then no group is taken from a silent node");
+    let (mut all, waits) =
+        (Vec::new(), "until this is fixed, fencing fails and blocks failover from an unreachable node");
     if device.places().iter().all(|place| around.modes.get(place) == Some(&None)) {
         all.push(("fence-program-missing", device.missing(), waits.to_owned()));
     }
     for path in device.files().into_iter().chain(authority(device)) {
         let (name, public) = (path.display(), authority(device) == Some(path));
         all.push(match around.modes.get(path) {
-            Some(None) => ("fence-file-missing", format!("there is no {name}"), waits.to_owned()),
+            Some(None) => {
+                ("fence-file-missing", format!("the fence device needs {name}, which does not exist"), waits.to_owned())
+            }
             Some(Some(mode)) if public && mode & 0o004 == 0 => {
-                let message = format!("curl runs as the user nobody, who cannot read {name}");
-                ("fence-file-closed", message, "a certificate is no secret: name a copy that all can read".to_owned())
+                let message = format!("fence requests run as user `nobody`, who cannot read {name}");
+                ("fence-file-closed", message, "use a world-readable copy of the certificate".to_owned())
             }
-            Some(Some(mode)) if !public && mode & 0o066 != 0 => {
-                ("fence-secret-readable", format!("others can read or change {name}"), format!("chmod 600 {name}"))
-            }
+            Some(Some(mode)) if !public && mode & 0o066 != 0 => (
+                "fence-secret-readable",
+                format!("other users can read or change the fence secret in {name}"),
+                format!("chmod 600 {name}"),
+            ),
             _ => continue,
         });
     }

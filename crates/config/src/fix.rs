@@ -1,5 +1,5 @@
-//! Mends what can be mended without asking, and says what was taken for granted.
-//! Not here: writing files; guesses that could do harm (keys, fencing, who the other node is).
+//! Applies automatic fixes in memory, and records the assumptions behind them. It never guesses where a wrong guess
+//! could do harm: keys, fencing and the peer's name.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity, apply};
 use crate::read::read;
@@ -12,19 +12,19 @@ use std::ops::Range;
 use std::path::PathBuf;
 use zeroize::Zeroizing;
 
-/// Every round mends at least one fault. Files that need more rounds are left as they are.
+/// Each round applies at least one fix. Files that need more rounds than this are left unchanged.
 const ROUNDS_MAX: usize = 64;
 
-/// What to do to the files.
+/// The changes that `--fix` should write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fixed {
-    /// The changed files, whole.
+    /// The full text of each changed file.
     pub files: Vec<FixedFile>,
-    /// Permissions to set, also of files whose text stays.
+    /// The permissions to set, including those of otherwise unchanged files.
     pub chmod: Vec<(PathBuf, u32)>,
-    /// What was taken for granted, a sentence each.
+    /// The assumptions behind the fixes, one sentence each.
     pub assumptions: Vec<String>,
-    /// The files as they will be.
+    /// All three files after the fixes.
     pub sources: Sources,
 }
 
@@ -42,7 +42,7 @@ impl fmt::Debug for FixedFile {
     }
 }
 
-/// Two names never become one: where two words would both be replaced by the same one, neither is.
+/// Drops fixes that would rename two different words to the same name.
 pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
     let mut renamed: BTreeMap<(FileKind, String), BTreeSet<String>> = BTreeMap::new();
     for (kind, from, to) in found.iter().filter_map(|d| d.fix.as_ref()?.renamed.as_ref().map(|(f, t)| (d.file, f, t))) {
@@ -53,11 +53,11 @@ pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
         let Some(all) = renamed.get(&(diagnostic.file, to.clone())).filter(|all| all.len() > 1) else { continue };
         let all: Vec<&str> = all.iter().map(String::as_str).collect();
         (diagnostic.fix, diagnostic.suggestion) = (None, None);
-        diagnostic.notes.push(format!("`{}` cannot all be `{to}`: write what each of them is", all.join("`, `")));
+        diagnostic.notes.push(format!("`{}` cannot all be typos for `{to}`; correct them manually", all.join("`, `")));
     }
 }
 
-/// Mends until nothing more can be mended. Doing it again changes nothing.
+/// Applies fixes until none is left. Idempotent.
 pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
     let before = sources.plain();
     let odd = read(sources, around).diagnostics;
@@ -80,7 +80,8 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
             }
         }
         if !changed {
-            // With fewer lines, a CR within a remark can count as a line end, and the rest of the remark as a line.
+            // Joining lines can make CR the dominant line ending, so that a CR inside a comment would start a new line.
+            // Discard the fixes in that case.
             settled = !reading.diagnostics.iter().any(|found| text::is_odd(std::slice::from_ref(found), found.file));
             break;
         }
@@ -91,7 +92,8 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
     }
     if read(&now, around).diagnostics.iter().any(|d| d.code == "crc") {
         assumptions.push(
-            "crc stays in authkeys, since the key must be the same on both nodes; `systole keys rotate` changes it there too".into(),
+            "crc was left in authkeys, because all nodes need the same key; replace it with `systole keys rotate`"
+                .into(),
         );
     }
     let files = [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys]
@@ -106,7 +108,7 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
     Fixed { files, chmod, assumptions, sources: now }
 }
 
-/// The texts as they were; permissions stay mended.
+/// Restores the original texts, but keeps the corrected permissions.
 fn unmend(now: &mut Sources, sources: &Sources) {
     for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys] {
         if let (Some(file), Some(before)) = (of_kind(now, kind), of_kind(&mut sources.clone(), kind)) {
@@ -115,7 +117,7 @@ fn unmend(now: &mut Sources, sources: &Sources) {
     }
 }
 
-/// Makes all edits of one file that do not overlap; the others come again in the next round.
+/// Applies all non-overlapping fixes to one file; the rest wait for the next round. Returns whether the text changed.
 fn round(file: &mut SourceFile, kind: FileKind, found: &[Diagnostic], assumptions: &mut Vec<String>) -> bool {
     let mut edits: Vec<(Range<usize>, String)> = Vec::new();
     for diagnostic in found.iter().filter(|d| d.file == kind && d.severity != Severity::Note) {

@@ -1,5 +1,5 @@
-//! Entries of haresources to groups: what each word is, whether it fits this machine, whether groups get in each other's way.
-//! Not here: lines (haresources.rs), the search for a word (lookup.rs), what stands there twice (groups/twice.rs).
+//! Builds groups from haresources entries: resolves each resource, validates it on this host, and detects conflicts
+//! between groups.
 
 mod boot;
 pub(crate) mod copy;
@@ -14,6 +14,7 @@ mod unit;
 mod warm;
 
 use crate::address::AddressSpec;
+use crate::called::labels;
 use crate::configuration::{Group, Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Page, Severity, too_many};
 use crate::extension::About;
@@ -28,27 +29,35 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use systole_core::{GroupId, GroupSettings, NodeName, Probing};
 
-/// The most groups whose claims fit into a beat.
+/// The maximum number of groups whose claims fit into a heartbeat.
 const GROUPS_MAX: usize = 1024;
 
-/// The groups in both their forms.
+/// The groups, both as full definitions and as settings for the core.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     pub groups: Vec<Group>,
     pub core: Vec<GroupSettings>,
-    /// Those whose retries are given in haresources.
+    /// The groups that set their own `retries=`.
     pub retries: BTreeSet<GroupId>,
 }
 
 impl Groups {
-    /// Something more than addresses and mail.
+    /// Sets each group's display name where it differs from the key. A label depends on the other groups too.
+    fn set_labels(&mut self) {
+        let mut labels = labels(&self.groups);
+        for group in &mut self.core {
+            group.label = labels.remove(&group.key).filter(|label| *label != group.key);
+        }
+    }
+
+    /// Returns whether any group has a resource other than addresses and `MailTo`.
     pub fn have_services(&self) -> bool {
         let service = |r: &Resource| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo);
         self.groups.iter().flat_map(|group| &group.resources).any(service)
     }
 }
 
-/// Makes groups of entries; those with a fault are left out and told.
+/// Builds the groups. Invalid parts are reported and skipped.
 pub(crate) fn make<'a>(
     page: Page<'a>,
     entries: &'a [Entry],
@@ -67,14 +76,15 @@ pub(crate) fn make<'a>(
         maker.entry(entry, nodes);
     }
     maker.check_hiding_names(entries);
+    maker.groups.set_labels();
     if let Some(extra) = entries.get(GROUPS_MAX) {
-        let message = format!("more than {GROUPS_MAX} groups");
+        let message = format!("too many groups; the limit is {GROUPS_MAX}");
         let diagnostic = page.at(Severity::Error, "too-many-groups", &extra.home_span, message);
-        maker.found.push(diagnostic.label("this is one too many; put several resources into one line"));
+        maker.found.push(diagnostic.label("combine several resources into one group"));
     }
     let faulty = maker.found.iter().any(|d| d.file == page.file && d.severity == Severity::Error);
     if entries.is_empty() && !faulty {
-        let message = "haresources names no group: this cluster would run nothing";
+        let message = "haresources defines no groups, so the cluster has nothing to run";
         let diagnostic = Diagnostic::of_file(Severity::Warning, "no-groups", page.file, page.path, message);
         maker.found.push(diagnostic.note("for example: NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"));
     }
@@ -87,7 +97,7 @@ struct Maker<'a> {
     guards: copy::Guards,
     is_pair: bool,
     found: &'a mut Vec<Diagnostic>,
-    /// All resource words of the file.
+    /// All resources in the file, as written.
     words: BTreeSet<&'a str>,
     groups: Groups,
     seen: Seen,
@@ -98,7 +108,7 @@ impl Maker<'_> {
         let Some(first) = entry.words.first() else { return };
         let key = first.value.clone();
         let id = GroupId::of_key(&key);
-        // All of a group that stands there twice would be found twice; that is told once.
+        // Report a duplicate group once, rather than once for each of its resources.
         let fresh = !self.twin(entry, first, id);
         let Some((mut resources, interfaces)) = self.resources(entry) else { return };
         let mut retries = entry.retries;
@@ -120,7 +130,7 @@ impl Maker<'_> {
         let order = self.order(entry, nodes);
         let line = entry.words.iter().fold(entry.home.to_string(), |line, word| line + " " + &word.value);
         self.name(entry);
-        // Somebody else may have an address of it; where it has none there is nothing to ask for.
+        // An ARP probe needs an address to probe.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
         let probe = if addresses { Probing::On } else { Probing::Off };
         let copy = self.copy(entry, &resources);
@@ -131,6 +141,7 @@ impl Maker<'_> {
         self.groups.core.push(GroupSettings {
             id,
             key: key.clone(),
+            label: None,
             nodes: order,
             interfaces,
             probe,
@@ -164,7 +175,7 @@ impl Maker<'_> {
         Some((resources, interfaces))
     }
 
-    /// Gives what a `#@ RESOURCE:` line says to the resource that it names.
+    /// Applies the options of a `#@ RESOURCE:` line to its resource.
     fn about(&mut self, about: &About, resources: &mut [Resource]) {
         let name = &about.resource.value;
         let (base, place) = match name.rsplit_once('#') {
@@ -176,7 +187,9 @@ impl Maker<'_> {
         let known: Vec<String> = resources.iter().map(|r| r.word.clone()).collect();
         match nth.and_then(|nth| resources.iter_mut().filter(|r| named(r)).nth(nth)) {
             Some(resource) if matches!(resource.kind, ResourceKind::Address | ResourceKind::MailTo) => {
-                let message = format!("`{name}` is watched by the kernel, or not at all: there is nothing to set");
+                let message = format!(
+                    "`{name}` takes no settings, because addresses and `MailTo` have no configurable health check"
+                );
                 self.found.push(self.page.at(Severity::Error, "not-watched", &about.resource.span, message));
             }
             Some(resource) => resource.watching = about.watching.or(&resource.watching),
@@ -185,8 +198,10 @@ impl Maker<'_> {
                 let diagnostic = self.page.at(Severity::Error, "unknown-member", &about.resource.span, message);
                 let names = known.iter().map(|word| word.split("::").next().unwrap_or_default());
                 self.found.push(match nearest(base, names) {
-                    Some(near) => diagnostic.label(format!("probably `{near}:` was meant")),
-                    None => diagnostic.label("not in the line above").note(format!("it has: {}", known.join(" "))),
+                    Some(near) => diagnostic.label(format!("did you mean `{near}:`?")),
+                    None => diagnostic
+                        .label("unknown resource")
+                        .note(format!("resources in this group: {}", known.join(" "))),
                 });
             }
         }
@@ -200,12 +215,12 @@ impl Maker<'_> {
                 let mut diagnostic =
                     self.page.at(Severity::Error, "unknown-resource", &(word.span.start..name_end), missing.why);
                 diagnostic.notes = missing.notes;
-                // What stands elsewhere in the file is another resource already.
+                // Do not correct a name to one that the file already uses: it is probably a different resource.
                 let free = |meant: &str| missing.sure && !self.words.contains(meant);
                 self.found.push(match missing.meant {
                     Some(meant) => {
                         let free = free(&meant);
-                        let diagnostic = diagnostic.label(format!("probably `{meant}` was meant"));
+                        let diagnostic = diagnostic.label(format!("did you mean `{meant}`?"));
                         if free { self.page.renamed(diagnostic, &word.span, &meant) } else { diagnostic }
                     }
                     None => diagnostic.label("not found"),
@@ -216,7 +231,7 @@ impl Maker<'_> {
         Some(resource)
     }
 
-    /// Looks at the arguments and at the machine; gives the interface that the resource needs.
+    /// Validates a resource's arguments against this host. Returns the interface that it needs, if any.
     fn inspect(&mut self, resource: &Resource, word: &Spanned<String>) -> Option<String> {
         self.started_at_boot(resource, &word.span);
         self.check_file_system(resource, &word.span);
@@ -235,11 +250,11 @@ impl Maker<'_> {
 
     fn arguments(&mut self, resource: &Resource, span: &Range<usize>) {
         if !resource.arguments.is_empty() {
-            let message = "this kind of resource takes no arguments";
+            let message = "systemd units and init scripts take no arguments";
             self.found.push(
                 self.page
                     .at(Severity::Warning, "arguments-ignored", span, message)
-                    .label("what stands behind `::` is ignored"),
+                    .label("the text after `::` is ignored"),
             );
         }
     }
@@ -247,7 +262,10 @@ impl Maker<'_> {
     fn ocf_arguments(&mut self, resource: &Resource, span: &Range<usize>) {
         if resource.arguments.iter().any(|argument| argument.split_once('=').is_none_or(|(name, _)| name.is_empty())) {
             let message = "every argument of an OCF agent must have the form name=value";
-            let diagnostic = self.page.at(Severity::Warning, "ocf-arguments", span, message).label("it cannot start");
+            let diagnostic = self
+                .page
+                .at(Severity::Warning, "ocf-arguments", span, message)
+                .label("this resource will fail to start");
             self.found
                 .push(diagnostic.note("for example: ocf:Filesystem::device=/dev/sdb1::directory=/srv::fstype=ext4"));
         }
@@ -263,18 +281,19 @@ impl Maker<'_> {
             }
         };
         if spec.label.as_ref().is_some_and(|label| spec.label_on("").is_none() && !label.is_empty()) {
-            let message = "this label is longer than the kernel allows: the address goes without one";
+            let message = "the address label is too long for the kernel, so the address is added without a label";
             let diagnostic = self.page.at(Severity::Warning, "long-label", span, message);
-            self.found.push(diagnostic.label("interface and label together have at most 15 letters"));
+            self.found.push(diagnostic.label("INTERFACE:LABEL is limited to 15 characters"));
         }
         let known = &self.around.interfaces;
         match spec.interface {
             Some(name) => {
                 if !known.is_empty() && !known.iter().any(|i| i.name == name) {
                     let diagnostic = missing_interface(self.page, self.around, &name, span);
-                    // This file is the same on all nodes.
+                    // haresources is identical on all nodes, so it cannot name a different interface for each.
                     self.found.push(diagnostic.note(
-                        "where the machines name it differently, leave it out: each finds its own by the address",
+                        "if the interface name differs between nodes, omit it: each node then selects the \
+                         interface by subnet",
                     ));
                 }
                 Some(name)
@@ -282,9 +301,9 @@ impl Maker<'_> {
             None => {
                 let holder = known.iter().find(|i| i.name != "lo" && i.holds(spec.ip)).map(|i| i.name.clone());
                 if holder.is_none() && !known.is_empty() {
-                    let message = format!("no network of this machine holds {}", spec.ip);
+                    let message = format!("{} is not in the subnet of any interface on this node", spec.ip);
                     let diagnostic = self.page.at(Severity::Warning, "no-network", span, message);
-                    self.found.push(diagnostic.label("name the interface: ADDRESS/PREFIX/INTERFACE"));
+                    self.found.push(diagnostic.label("specify the interface: ADDRESS/PREFIX/INTERFACE"));
                 }
                 holder
             }
@@ -293,13 +312,12 @@ impl Maker<'_> {
 
     fn mail(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(to) = resource.arguments.first().filter(|to| !to.is_empty()) else {
-            let diagnostic =
-                self.page.at(Severity::Error, "no-recipient", span, "`MailTo` needs an address to write to");
+            let diagnostic = self.page.at(Severity::Error, "no-recipient", span, "`MailTo` needs a recipient");
             self.found.push(diagnostic.label("for example: MailTo::root"));
             return;
         };
         if !self.around.mailer {
-            let message = "no mail program is installed here: these mails cannot be sent (the group runs without them)";
+            let message = "`MailTo` cannot send email because no mail program is installed; the group still runs";
             self.found.push(
                 self.page
                     .at(Severity::Warning, "no-mailer", span, message)
@@ -309,10 +327,10 @@ impl Maker<'_> {
         let users = &self.around.users;
         let unknown = |to: &&str| !to.is_empty() && !to.contains('@') && !users.iter().any(|user| user == to);
         if let Some(to) = to.split(',').map(str::trim).find(unknown).filter(|_| !users.is_empty()) {
-            let message = format!("there is no user `{to}` here; the mail arrives only if that is an alias");
+            let message = format!("user `{to}` does not exist on this node; email is delivered only if it is an alias");
             let diagnostic = self.page.at(Severity::Note, "no-user", span, message);
             self.found.push(match nearest(to, users.iter().map(String::as_str)) {
-                Some(near) => diagnostic.label(format!("perhaps `{near}` was meant")),
+                Some(near) => diagnostic.label(format!("did you mean `{near}`?")),
                 None => diagnostic,
             });
         }

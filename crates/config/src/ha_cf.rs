@@ -1,5 +1,4 @@
-//! ha.cf: lines to values with places, and every fault of the lines.
-//! Not here: single values (ha_cf/values.rs), media and ping nodes (ha_cf/media.rs, pings.rs), what spans lines (timing.rs, read.rs).
+//! Parses ha.cf into values with source positions, and reports errors within single lines.
 
 mod joined;
 pub(crate) mod media;
@@ -30,18 +29,18 @@ use systole_core::{Failback, FastDead, NodeName, Probing};
 
 pub(crate) const LINE_END_MISSING: &str = "line-end-missing";
 
-/// Longest line that Heartbeat reads whole.
+/// The longest line that Heartbeat reads without truncating it.
 const LINE_MAX: usize = 5119;
 
-/// What the file says, line by line. Nothing is known about whether it fits together.
+/// The parsed contents of ha.cf, not yet checked for consistency.
 #[derive(Debug)]
 pub(crate) struct HaCf {
     pub nodes: Vec<Spanned<NodeName>>,
-    /// keepalive, warntime, deadtime, initdead, deadping as far as given.
+    /// The explicit values of keepalive, warntime, deadtime, initdead and deadping.
     pub times: BTreeMap<&'static str, Spanned<Duration>>,
     pub failback: Option<Failback>,
     pub media: Vec<Spanned<Medium>>,
-    /// A line for a medium stands there, good or bad.
+    /// The file has a link directive, whether valid or not.
     pub media_tried: bool,
     pub pings: Vec<Spanned<PingNode>>,
     pub logging: Logging,
@@ -63,16 +62,16 @@ pub(crate) struct HaCf {
     pub witness: Option<Spanned<Witness>>,
     /// `#@ fence`, `stonith` and `stonith_host`.
     pub fences: Vec<Said>,
-    /// The `udpport` in force.
+    /// The most recent `udpport`.
     pub port: u16,
-    /// `#@ web` and `#@ notify`, of all their lines.
+    /// The accumulated values of all `#@ web` lines.
     pub web: Vec<SocketAddr>,
     pub notify: Vec<Receiver>,
     /// `#@ monitor`, `timeout`, `retries`, `stop-fail`.
     pub services: Usual,
 }
 
-/// Reads all lines.
+/// Parses ha.cf, adding diagnostics to `found`.
 pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagnostic>) -> HaCf {
     parse_with(page, around, NodeLines::Split, found)
 }
@@ -132,7 +131,7 @@ struct Parser<'a> {
     around: &'a Surroundings,
     found: &'a mut Vec<Diagnostic>,
     file: HaCf,
-    /// Where each directive was seen last.
+    /// The last position of each single-valued directive or setting.
     given: BTreeMap<&'static str, Range<usize>>,
     baud: u32,
     node_lines: NodeLines,
@@ -141,7 +140,14 @@ struct Parser<'a> {
 impl Parser<'_> {
     fn line(&mut self, line: Line<'_>, after_comment: bool) {
         if let Some(line) = ExtensionLine::of(line) {
-            match line.parse(self.found, |found| extension::ha_cf(self.page, &line, found)) {
+            let setting = line.parse(self.found, |found| extension::ha_cf(self.page, &line, &self.around.users, found));
+            if setting.is_some()
+                && let Some(first) = line.tokens.first()
+                && let Some(name) = extension::SINGLE_VALUED.into_iter().find(|name| *name == first.word.text)
+            {
+                self.warn_if_repeated(name, &first.word);
+            }
+            match setting {
                 Some(HaCfWord::Probe(probe)) => self.file.probe = probe,
                 Some(HaCfWord::Expire(expire)) => self.file.expire = expire,
                 Some(HaCfWord::Outside(outside)) => self.file.outside = outside,
@@ -173,7 +179,8 @@ impl Parser<'_> {
             && self.node_lines == NodeLines::Whole
             && directive(&first.text).is_some_and(|d| d.form == Form::Nodes)
         {
-            let message = "every word of this line is read as a node, though one looks like a directive: write one `node` line for each";
+            let message = "a name in this `node` line looks like a directive, but is treated as a node; use one `node` \
+                 line per node";
             self.warn("node-like-directive", &first.span, message);
             all = vec![found];
         }
@@ -194,13 +201,14 @@ impl Parser<'_> {
 
     fn witness(&mut self, witness: Spanned<Witness>) {
         if self.file.witness.as_ref().is_some_and(|first| first.value != witness.value) {
-            let diagnostic = self.page.at(Severity::Error, "bad-witness", &witness.span, "a pair has one witness");
-            self.found.push(diagnostic.label("with two, each node could win one of them"));
+            let diagnostic =
+                self.page.at(Severity::Error, "bad-witness", &witness.span, "only one witness can be configured");
+            self.found.push(diagnostic.label("with two witnesses, both nodes could have quorum at once"));
         }
         self.file.witness = Some(witness);
     }
 
-    /// Line ends that are missing.
+    /// Warns about several directives on one line, with a fix that inserts the line breaks.
     fn joined(&mut self, all: &[Vec<Word>]) {
         let (mut edits, mut begin) = (Vec::new(), Vec::new());
         for two in all.windows(2) {
@@ -211,10 +219,11 @@ impl Parser<'_> {
             begin.push(format!("`{}`{word}", first.text));
         }
         let Some(first) = all.get(1).and_then(|statement| statement.first()) else { return };
-        let message = format!("{} directives stand in one line, which Heartbeat would read as one", all.len());
+        let message =
+            format!("{} directives are on one line; Heartbeat would read them as a single directive", all.len());
         let diagnostic = self.page.at(Severity::Warning, LINE_END_MISSING, &first.span, message);
-        let diagnostic = diagnostic.label("the line end before this is missing");
-        let assumption = format!("each of these begins a line of its own: {}", begin.join(", "));
+        let diagnostic = diagnostic.label("missing line break before this");
+        let assumption = format!("a line break was missing before: {}", begin.join(", "));
         self.found.push(self.page.fixed(diagnostic, edits, assumption));
     }
 
@@ -225,34 +234,38 @@ impl Parser<'_> {
         let comment_out = vec![(word.span.start..word.span.start, "#".to_owned())];
         self.found.push(match nearest(&word.text, names()) {
             Some(near) => {
-                let diagnostic = base(format!("there is no directive `{}`", word.text))
-                    .label(format!("probably `{near}` was meant"));
+                let diagnostic =
+                    base(format!("unknown directive `{}`", word.text)).label(format!("did you mean `{near}`?"));
                 match meant(&word.text, names()) {
                     Some(meant) => page.renamed(diagnostic, &word.span, meant),
-                    None => diagnostic.note("what was meant cannot be known; write it, or put a `#` in front"),
+                    None => diagnostic.note("correct the directive, or comment it out with `#`"),
                 }
             }
             None if after_comment => {
                 let whole = word.span.start..line.end();
                 let message = format!(
-                    "there is no directive `{}`; this line is probably the tail of the comment above it",
+                    "unknown directive `{}`; this line looks like a continuation of the comment above",
                     word.text
                 );
                 let diagnostic = page
                     .at(Severity::Error, "comment-tail", &whole, message)
-                    .label("put a `#` in front")
-                    .note("a comment ends with its line; when a long one is wrapped, each part needs its own `#`");
+                    .label("start the line with `#`")
+                    .note("every line of a wrapped comment needs its own `#`");
                 page.fixed(
                     diagnostic,
                     comment_out,
-                    format!("the line that begins with `{}` is the tail of the comment above it", word.text),
+                    format!("the line that starts with `{}` continues the comment above it", word.text),
                 )
             }
             None => {
-                let diagnostic = base(format!("there is no directive `{}`", word.text))
-                    .label("not known")
-                    .note("if it is a remark, put a `#` in front");
-                page.fixed(diagnostic, comment_out, format!("`{}` is no directive and was made a comment", word.text))
+                let diagnostic = base(format!("unknown directive `{}`", word.text))
+                    .label("not a directive")
+                    .note("if this is a comment, start the line with `#`");
+                page.fixed(
+                    diagnostic,
+                    comment_out,
+                    format!("`{}` is not a directive, so its line was commented out", word.text),
+                )
             }
         });
     }
@@ -261,14 +274,16 @@ impl Parser<'_> {
         if values.is_empty() {
             let message = format!("`{}` needs a value", directive.name);
             let mut diagnostic =
-                self.page.at(Severity::Error, "missing-value", &word.span, message).label("nothing follows");
+                self.page.at(Severity::Error, "missing-value", &word.span, message).label("missing value");
             if !directive.example.is_empty() {
                 diagnostic = diagnostic.note(format!("for example: {}", directive.example));
             }
             self.found.push(diagnostic);
             return;
         }
-        self.seen(directive, word);
+        if !directive.adds_up() {
+            self.warn_if_repeated(directive.name, word);
+        }
         if self.helper(directive, word, values) {
             return;
         }
@@ -279,15 +294,16 @@ impl Parser<'_> {
             Effect::Works(_) => self.value(directive, word, values),
             Effect::Needless(why) => {
                 if self.plausible(directive, values) {
-                    let message = format!("`{}` has no effect here: {why}", directive.name);
-                    self.found
-                        .push(self.page.at(Severity::Note, "no-effect", &word.span, message).label("read and ignored"));
+                    let message = format!("`{}` has no effect: {why}", directive.name);
+                    self.found.push(
+                        self.page.at(Severity::Note, "no-effect", &word.span, message).label("this line is ignored"),
+                    );
                 }
             }
             Effect::Missing(what) => {
                 let message = format!("`{}` has no effect: {what}", directive.name);
                 self.found.push(
-                    self.page.at(Severity::Warning, "not-supported", &word.span, message).label("read and ignored"),
+                    self.page.at(Severity::Warning, "not-supported", &word.span, message).label("this line is ignored"),
                 );
             }
             Effect::Refused(instead) => self.refused(directive, word, values, instead),
@@ -300,38 +316,36 @@ impl Parser<'_> {
         {
             return;
         }
-        let message = format!("`{}` is refused", directive.name);
+        let message = format!("`{}` is not supported", directive.name);
         let diagnostic = self.page.at(Severity::Error, "refused", &word.span, message);
-        let diagnostic = diagnostic.label("this cannot be done here").note(instead);
+        let diagnostic = diagnostic.label("unsupported setting").note(instead);
         let example = if directive.example.is_empty() { None } else { Some(directive.example) };
         self.found.push(Diagnostic { suggestion: example.map(str::to_owned), ..diagnostic });
     }
 
-    /// A second line of a directive that stands once replaces the first, as in Heartbeat; that is worth a word.
-    fn seen(&mut self, directive: &'static Directive, word: &Word) {
-        if !directive.adds_up()
-            && let Some(first) = self.given.get(directive.name)
-        {
-            let line = self.page.place(first, crate::words::printable).line;
-            let message = format!("`{}` was already given in line {line}; this line replaces it", directive.name);
+    /// Warns if a single-valued directive or setting is repeated. The last value wins, as in Heartbeat.
+    fn warn_if_repeated(&mut self, name: &'static str, word: &Word) {
+        if let Some(earlier) = self.given.insert(name, word.span.clone()) {
+            let line = self.page.place(&earlier, crate::words::printable).line;
+            let message = format!("`{name}` is already set on line {line}; this line overrides it");
             self.found
-                .push(self.page.at(Severity::Warning, "given-twice", &word.span, message).label("this one counts"));
+                .push(self.page.at(Severity::Warning, "given-twice", &word.span, message).label("this value is used"));
         }
-        self.given.insert(directive.name, word.span.clone());
     }
 
-    /// The value that counts where one is expected: the last, as in Heartbeat.
+    /// Returns the value of a single-valued directive. If there are several, warns and uses the last, as Heartbeat
+    /// does.
     fn last<'w>(&mut self, directive: &Directive, values: &'w [Word]) -> Option<&'w Word> {
         let (last, before) = values.split_last()?;
         if let Some(first) = before.first() {
-            let message = format!("`{}` takes one value; the last one counts", directive.name);
+            let message = format!("`{}` takes one value; only the last one is used", directive.name);
             let span = first.span.start..last.span.end;
             let mut diagnostic = self
                 .page
                 .at(Severity::Warning, "several-values", &span, message)
-                .label(format!("`{}` counts", last.text));
+                .label(format!("`{}` is used", last.text));
             if self.page.text.get(first.span.end) == Some(&b',') && directive.form == Form::Time {
-                diagnostic = diagnostic.note("a comma separates values; the decimal sign is a point");
+                diagnostic = diagnostic.note("a comma separates values; use a point for decimals");
             }
             self.found.push(diagnostic);
         }
@@ -347,14 +361,9 @@ impl Parser<'_> {
     }
 }
 
-/// A word with bytes that nobody can have meant.
+/// Builds the error for a word with control characters or invalid UTF-8.
 pub(crate) fn unprintable(page: Page<'_>, word: &Word) -> Diagnostic {
-    page.at(
-        Severity::Error,
-        "unprintable",
-        &word.span,
-        "this word holds control characters or bytes that are not UTF-8",
-    )
-    .label("shown here with `?` in their place")
-    .note("write the word again; only comments may hold such bytes")
+    page.at(Severity::Error, "unprintable", &word.span, "this word contains control characters or invalid UTF-8")
+        .label("the invalid bytes are shown as `?`")
+        .note("retype the word; such bytes are allowed only in comments")
 }

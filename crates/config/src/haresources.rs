@@ -1,5 +1,4 @@
-//! haresources: physical lines to entries, that is a node and its resource words.
-//! Not here: first words that are no node (haresources/first.rs), what a resource word is (lookup.rs), groups as a whole (groups.rs).
+//! Parses haresources into entries, each with a home node and its unresolved resources.
 
 mod first;
 mod joined;
@@ -20,12 +19,12 @@ use systole_core::{NodeName, Retries};
 /// Longest physical line in bytes; a longer group is continued with `\`.
 const LINE_MAX: usize = 16 * 1024;
 
-/// One logical line, with the lines that were found to belong to it.
+/// A logical line, with its continuation lines and `#@` settings.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub home: NodeName,
     pub home_span: Range<usize>,
-    /// Words with their arguments, blanks before `::` taken out.
+    /// The resources with their arguments. Spaces around `::` are removed.
     pub words: Vec<Spanned<String>>,
     /// `#@ name=`.
     pub name: Option<String>,
@@ -39,7 +38,7 @@ pub(crate) struct Entry {
     pub nodes: Option<Spanned<String>>,
     /// `#@ RESOURCE: ...`.
     pub about: Vec<About>,
-    /// Offset behind its last word.
+    /// The file offset just after the last word.
     end: usize,
 }
 
@@ -49,7 +48,7 @@ impl Entry {
         Entry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
     }
 
-    /// It is one line of the file, and no `#@` line speaks of it.
+    /// Returns whether the entry is a single physical line without `#@` settings.
     pub fn is_alone(&self, page: Page<'_>) -> bool {
         let text = page.text.get(self.home_span.start..self.end).unwrap_or_default();
         let said = self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
@@ -58,7 +57,7 @@ impl Entry {
     }
 }
 
-/// Reads the file. With no nodes (ha.cf is missing or bad), first words are taken as they are.
+/// Parses the file. If `nodes` is empty because ha.cf is missing or invalid, any valid node name is accepted.
 pub(crate) fn parse(
     page: Page<'_>,
     nodes: &[NodeName],
@@ -107,11 +106,12 @@ struct Parser<'a> {
     entries: Vec<Entry>,
     /// Words of lines that ended in `\`.
     pending: Option<Vec<Word>>,
-    /// The line above is a remark.
+    /// The previous line is a comment.
     after_comment: bool,
-    /// Places in `found` where the first node was taken for the home, with the word that stands there.
+    /// The diagnostics whose fix guesses the first node as home: each one's index in `found`, and the word that it
+    /// replaces.
     guessed: Vec<(usize, String)>,
-    /// Some line has another first word, which tells that homes differ.
+    /// Some line starts with a word that is not a placeholder, so the home nodes may differ.
     named: bool,
 }
 
@@ -120,14 +120,14 @@ impl Parser<'_> {
         if line.bytes.len() > LINE_MAX {
             let message = format!("this line is longer than {LINE_MAX} bytes");
             let diagnostic = self.page.at(Severity::Error, "line-too-long", &(line.start..line.start), message);
-            self.found.push(diagnostic.note("a long group is continued with `\\` at the end of its lines"));
+            self.found.push(diagnostic.note("split a long group over several lines by ending them with `\\`"));
             return;
         }
         if self.pending.is_some() && line.is_comment() {
             let start = line.end() - line.bytes.trim_ascii_start().len();
-            let message = "a comment cannot stand inside a continued line";
+            let message = "a comment is not allowed inside a continued line";
             let diagnostic = self.page.at(Severity::Error, "comment-in-entry", &(start..line.end()), message);
-            self.found.push(diagnostic.label("the line above ends in `\\`; move the comment above the entry"));
+            self.found.push(diagnostic.label("the previous line ends in `\\`; move the comment above the group"));
             return;
         }
         if let Some(line) = ExtensionLine::of(line) {
@@ -145,11 +145,11 @@ impl Parser<'_> {
         };
         if continued && trimmed.len() < line.bytes.len() {
             let at = line.start + content.len();
-            let message = "`\\` continues a line only as its last character";
+            let message = "the line continuation `\\` must be the last character on the line";
             self.found.push(
                 self.page
                     .at(Severity::Warning, "blank-after-backslash", &(at..line.end()), message)
-                    .label("something follows; the original would not go on"),
+                    .label("remove what follows; Heartbeat would not continue this line"),
             );
         }
         let mut all = self.pending.take().unwrap_or_default();
@@ -165,20 +165,32 @@ impl Parser<'_> {
         let understood = line.parse(self.found, |found| extension::haresources(self.page, line, found));
         let Some(entry) = self.entries.last_mut() else {
             if !understood.is_empty() {
-                let message = "a `#@` line refers to the entry above it, and there is none";
+                let message = "a `#@` setting must come after the group that it applies to";
                 let error = self.page.at(Severity::Error, "extension-without-entry", &line.marker, message);
                 line.parse(self.found, |found| found.push(error));
             }
             return;
         };
         for word in understood {
-            match word {
-                GroupWord::Name(name) => entry.name = Some(name),
-                GroupWord::Retries(retries) => entry.retries = Some(retries),
-                GroupWord::Warm(warm) => entry.warm = Some(warm),
-                GroupWord::Follow(follow) => entry.follow = Some(follow),
-                GroupWord::Nodes(nodes) => entry.nodes = Some(nodes),
-                GroupWord::About(about) => entry.about.push(*about),
+            let repeated = match word {
+                GroupWord::Name(name) => entry.name.replace(name).map(|_| "name"),
+                GroupWord::Retries(retries) => entry.retries.replace(retries).map(|_| "retries"),
+                GroupWord::Warm(warm) => entry.warm.replace(warm).map(|_| "warm"),
+                GroupWord::Follow(follow) => entry.follow.replace(follow).map(|_| "follow"),
+                GroupWord::Nodes(nodes) => entry.nodes.replace(nodes).map(|_| "nodes"),
+                GroupWord::About(about) => {
+                    entry.about.push(*about);
+                    None
+                }
+            };
+            if let Some(name) = repeated
+                && !too_many(self.page, self.found)
+            {
+                let message = format!("`{name}=` is set twice for this group; the last value is used");
+                // The line may also contain a URL with a password.
+                let at =
+                    if line.tokens.iter().any(|token| token.raw.contains('@')) { Page::at_masked } else { Page::at };
+                self.found.push(at(&self.page, Severity::Warning, "given-twice", &line.marker, message));
             }
         }
     }
@@ -198,10 +210,11 @@ impl Parser<'_> {
             Some(found) => {
                 self.named = true;
                 if found.as_str() != first.text.to_ascii_lowercase() {
-                    let message = format!("`{}` is taken for node `{found}`", first.text);
+                    let message = format!("`{}` is treated as node `{found}`", first.text);
                     let diagnostic = self.page.at(Severity::Warning, "node-other-form", &first.span, message);
                     let edits = vec![(first.span.clone(), found.to_string())];
-                    let diagnostic = diagnostic.label(format!("ha.cf calls it `{found}`; Heartbeat would refuse this"));
+                    let diagnostic =
+                        diagnostic.label(format!("ha.cf spells it `{found}`; Heartbeat requires an exact match"));
                     self.found.push(self.page.fixed(diagnostic, edits, format!("`{}` is node {found}", first.text)));
                 }
                 self.add(found.clone(), first, all, end);
@@ -213,18 +226,18 @@ impl Parser<'_> {
     fn add(&mut self, home: NodeName, first: &Word, all: &[Word], end: usize) {
         let words = self.join(all.get(1..).unwrap_or_default());
         if words.is_empty() {
-            let message = format!("node `{}` has no resources in this line", first.text);
+            let message = format!("the group for node `{}` has no resources", first.text);
             let diagnostic = self.page.at(Severity::Error, "no-resources", &first.span, message);
             self.found.push(
                 diagnostic
-                    .label("resources are missing behind it")
+                    .label("expected resources after the node name")
                     .note("for example: IPaddr2::192.168.1.236/24/eth0:0 apache2"),
             );
         }
         self.entries.push(Entry::new(home, first.span.clone(), words, end));
     }
 
-    /// Resource words with their arguments; a blank before or behind `::` is a fault and is taken out.
+    /// Joins resources with their arguments. A space around `::` is reported and removed.
     fn join(&mut self, all: &[Word]) -> Vec<Spanned<String>> {
         let mut joined: Vec<Spanned<String>> = Vec::new();
         for word in all {
@@ -240,14 +253,12 @@ impl Parser<'_> {
             let (side, span) = if word.text.starts_with("::") {
                 ("before", gap.start..gap.end + 2)
             } else {
-                ("behind", gap.start - 2..gap.end)
+                ("after", gap.start - 2..gap.end)
             };
-            let message = format!("a blank {side} `::` tears the argument off its resource");
+            let message = format!("a space {side} `::` separates the argument from its resource");
             let whole = format!("{}{}", last.value, word.text);
-            let diagnostic = self
-                .page
-                .at(Severity::Error, "blank-before-arguments", &span, message)
-                .label(format!("write `{whole}`"));
+            let diagnostic =
+                self.page.at(Severity::Error, "blank-before-arguments", &span, message).label(format!("use `{whole}`"));
             let assumption = format!(
                 "`{}` is the argument of `{}`",
                 word.text.trim_start_matches(':'),
@@ -259,11 +270,11 @@ impl Parser<'_> {
         joined
     }
 
-    /// Lines of another system: the shell part of Heartbeat would take CR for a part of the last word.
+    /// Warns about CR LF line endings. Heartbeat's shell scripts would read the CR as part of the last word.
     fn carriage_returns(&mut self) {
         let ends: Vec<usize> = lines(self.page.text).filter(|l| l.carriage_return).map(|l| l.end()).collect();
         let Some(first) = ends.first() else { return };
-        let message = "lines end in CR LF; Heartbeat would take the CR for a part of the last word";
+        let message = "the file has Windows line endings (CR LF); Heartbeat would read the CR as part of the last word";
         let diagnostic = self.page.at(Severity::Warning, "carriage-return", &(*first..*first), message);
         let edits = ends.iter().map(|end| (*end..end + 1, String::new())).collect();
         self.found

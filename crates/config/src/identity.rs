@@ -1,11 +1,10 @@
-//! Which words of haresources mean one and the same thing of a machine, whatever each line calls it.
-//! Not here: what follows where two groups have it (groups/twice.rs, and hands, which stops nothing that another group needs).
+//! Recognises different spellings of the same resource, so that resources shared by two groups can be detected.
 
 use crate::address::AddressSpec;
 use crate::configuration::{Resource, ResourceKind};
 use crate::services;
 
-/// Where distributions have the settings of the Apache that is meant when none are named.
+/// The default Apache configuration files of common distributions.
 const APACHE: [&str; 4] = [
     "/etc/apache2/apache2.conf",
     "/etc/httpd/conf/httpd.conf",
@@ -14,7 +13,8 @@ const APACHE: [&str; 4] = [
 ];
 
 impl Resource {
-    /// What it has in common with every other word for the same thing; nothing where that does not matter.
+    /// Returns a canonical name that is equal for all spellings of this resource. `None` for `MailTo` and invalid
+    /// addresses.
     pub fn identity(&self) -> Option<String> {
         match &self.kind {
             ResourceKind::Address => AddressSpec::parse(&self.arguments).ok().map(|spec| spec.ip.to_string()),
@@ -32,7 +32,7 @@ impl Resource {
                     .collect::<Vec<_>>()
                     .join("::"),
             ),
-            // Its parameters have names, and may stand in any order.
+            // OCF parameters are named, so their order is irrelevant.
             ResourceKind::Ocf { provider, agent } => {
                 let mut parameters = self.arguments.clone();
                 parameters.sort_unstable();

@@ -1,5 +1,5 @@
-//! The input of the protection level, taken from a configuration, and its result in words.
-//! Not here: the rule (systole-core), the layout of `check` and `status`.
+//! Extracts the inputs of the protection level from a configuration. See systole-core for the rule that computes the
+//! level.
 
 mod text;
 
@@ -39,7 +39,7 @@ impl Configuration {
         let ignores_failed_stop =
             |resource: &Resource| resource.watching.stop_fail.or(self.watching.stop_fail) == Some(StopFail::Ignore);
         GroupSafeguards {
-            key: settings.key.clone(),
+            label: settings.label().to_owned(),
             nodes: settings.nodes.clone(),
             interfaces: self.interfaces_of(settings, group).into_iter().map(LinkName::from).collect(),
             probed: settings.probe == Probing::On,
@@ -51,7 +51,7 @@ impl Configuration {
         }
     }
 
-    /// The interfaces of a group's addresses. Where the files do not tell, the first network of ha.cf is assumed.
+    /// Returns the interfaces of a group's addresses. If they are unknown, assumes the first network link in ha.cf.
     pub fn interfaces_of(&self, settings: &GroupSettings, group: &Group) -> Vec<String> {
         if settings.interfaces.is_empty() && group.resources.iter().any(|resource| resource.address().is_some()) {
             return self.media.iter().find_map(Medium::device).map(str::to_owned).into_iter().collect();

@@ -1,5 +1,8 @@
-//! systole-config turns the three files into settings plus diagnostics with positions and fixes.
-//! Here live parsers and what they know about the words. Not here: reading files, asking the system, clocks.
+//! Parses ha.cf, haresources and authkeys into a [`Configuration`], or into diagnostics with source positions and
+//! fixes.
+//!
+//! The crate does no IO: the caller passes the files as [`Sources`] and the facts about the host as [`Surroundings`].
+//! Start at [`read()`] and [`fix()`].
 #![forbid(unsafe_code)]
 
 pub mod address;
@@ -42,7 +45,7 @@ pub mod watching;
 mod words;
 
 pub use address::{AddressError, AddressSpec};
-pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection, Rotation};
+pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection, Rotation, RotationError};
 pub use called::{called, labels, service_names};
 pub use changes::{Changes, Ended};
 pub use common::{common_lines, former_common_lines};

@@ -1,5 +1,4 @@
-//! Links that work, but leave a gap: one that needs a name server, and none on the interface of a service address.
-//! Not here: faults of a single line (ha_cf/media.rs).
+//! Warns about links that depend on DNS, and about service interfaces that no link monitors.
 
 use crate::configuration::Medium;
 use crate::diagnostic::{Diagnostic, Page, Severity};
@@ -15,12 +14,15 @@ pub(crate) fn check_names(page: Page<'_>, file: &HaCf, around: &Surroundings, fo
     for medium in &file.media {
         let (Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. }) = &medium.value else { continue };
         if host.parse::<IpAddr>().is_err() && !local_names.contains(&host.to_ascii_lowercase()) {
-            let message = format!("heartbeats to `{host}` depend on a name server");
+            let message = format!("heartbeats to `{host}` depend on DNS");
             found.push(
                 page.at(Severity::Warning, "ucast-name-unresolved", &medium.span, message)
                     .label("not in /etc/hosts")
-                    .note("while none answers, the last resolved address is used; without one this link stays closed")
-                    .note("write the IP address here, or add the name to /etc/hosts"),
+                    .note(
+                        "if DNS fails, the last resolved address is used; if the name was never resolved, the \
+                         link stays down",
+                    )
+                    .note("use the IP address, or add the name to /etc/hosts"),
             );
         }
     }
@@ -42,9 +44,9 @@ pub(crate) fn unwatched_interfaces(
     let used: BTreeSet<&str> = can_move.flat_map(|group| &group.interfaces).map(String::as_str).collect();
     let has_network = |name: &&&str| around.interfaces.iter().any(|known| known.name == **name && known.has_others);
     let warning = |name: &&str| {
-        let message = format!("{name} has a service address, but neither heartbeats nor a ping node test it");
+        let message = format!("{name} has a service address, but is not monitored by heartbeats or a ping node");
         Diagnostic::of_file(Severity::Warning, "interface-not-watched", page.file, page.path, message)
-            .note("a switch port that keeps its link and drops the traffic causes no failover")
+            .note("if its switch port stays up but drops traffic, no failover happens")
             .note(format!("add `bcast {name}`, or `#@ ping gateway` if the router is on that network"))
     };
     used.difference(&watched).filter(has_network).map(warning).collect()

@@ -1,5 +1,4 @@
-//! From a resource word to what runs it, in the order that docs/reference.md tells.
-//! Not here: the arguments of addresses (address.rs), what the whole line means (groups.rs).
+//! Resolves a resource name to its driver, in the order documented in docs/reference.md.
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::services;
@@ -8,27 +7,27 @@ use crate::surroundings::Catalogue;
 use crate::watching::Watching;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The words with a native twin.
+/// The names of the built-in resources.
 const NATIVE: [&str; 5] = ["IPaddr", "IPaddr2", "IPv6addr", "MailTo", "apache"];
 
 /// The parameters of the OCF agent `Filesystem`, in the order of `Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS`.
 const FILESYSTEM: [&str; 4] = ["device", "directory", "fstype", "options"];
 
-/// The words before one colon.
+/// The resource classes, as in `systemd:UNIT`.
 const KINDS: [&str; 3] = ["systemd", "lsb", "ocf"];
 
-/// Why a word names nothing here.
+/// The reason why a resource cannot be resolved on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NotFound {
     pub why: String,
-    /// The word as it was probably meant.
+    /// The suggested correction.
     pub meant: Option<String>,
-    /// It can have been meant no other way.
+    /// The correction is unambiguous, so `--fix` may apply it.
     pub sure: bool,
     pub notes: Vec<String>,
 }
 
-/// Finds what runs a word such as `IPaddr2::192.168.1.236/24/eth0:0`.
+/// Resolves a resource such as `IPaddr2::192.168.1.236/24/eth0:0`.
 pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, NotFound> {
     let made = |kind, arguments| {
         Ok(Resource { word: word.to_owned(), kind, arguments, watching: Watching::default(), copy: None })
@@ -53,7 +52,7 @@ pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, No
     let apache = || (name == "apache2" && !catalogue.systemd_runs).then_some(ResourceKind::Apache);
     let lsb = || catalogue.lsb.get(&name).map(|path| ResourceKind::Lsb { path: path.clone() });
     let shipped = || catalogue.shipped.get(&name).map(|path| ResourceKind::ResourceD { path: path.clone() });
-    // `drbd` alone is DRBD's own unit. Units take no arguments, so `drbd::r0` is ours.
+    // Plain `drbd` is DRBD's own systemd unit. Units take no arguments, so `drbd::r0` is Systole's script.
     let with_arguments = || shipped().filter(|_| !arguments.is_empty());
     match kind.or_else(script).or_else(with_arguments).or_else(unit).or_else(apache).or_else(lsb).or_else(shipped) {
         Some(kind) => made(kind, arguments),
@@ -72,13 +71,13 @@ fn filesystem(arguments: &[String], catalogue: &Catalogue) -> Result<(ResourceKi
     let (provider, agent) = ("heartbeat".to_owned(), "Filesystem".to_owned());
     if !catalogue.ocf.contains(&(provider.clone(), agent.clone())) {
         return refused(
-            "`Filesystem` needs the OCF agent of that name",
+            "`Filesystem` needs the OCF agent ocf:heartbeat:Filesystem, which is not installed",
             "install resource-agents, kmod and psmisc on all nodes",
         );
     }
     if !(2..=FILESYSTEM.len()).contains(&arguments.len()) {
         return refused(
-            "the form is Filesystem::DEVICE::DIRECTORY::TYPE[::OPTIONS]",
+            "wrong number of arguments; expected Filesystem::DEVICE::DIRECTORY::TYPE[::OPTIONS]",
             "for example: Filesystem::/dev/drbd0::/srv::ext4",
         );
     }
@@ -86,7 +85,7 @@ fn filesystem(arguments: &[String], catalogue: &Catalogue) -> Result<(ResourceKi
     Ok((ResourceKind::Ocf { provider, agent }, given.map(|(name, value)| format!("{name}={value}")).collect()))
 }
 
-/// Would the word be found as a resource, or does its form say that it is one?
+/// Returns whether the word resolves to a resource, or has the syntax of one.
 pub(crate) fn looks_like_resource(word: &str, catalogue: &Catalogue) -> bool {
     word.contains("::") || word.contains(':') || is_bare_address(word) || resource(word, catalogue).is_ok()
 }
@@ -103,9 +102,9 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
     match scheme {
         "systemd" => match unit(rest, catalogue) {
             Some(unit) if catalogue.systemd_runs => Ok(ResourceKind::Systemd { unit }),
-            Some(_) => missing("systemd does not run on this machine".into(), rest, Vec::new()),
+            Some(_) => missing("systemd is not running on this node".into(), rest, Vec::new()),
             None => missing(
-                format!("there is no unit `{rest}` here"),
+                format!("systemd unit `{rest}` not found on this node"),
                 rest.strip_suffix(".service").unwrap_or(rest),
                 catalogue.units.iter().map(|unit| unit.strip_suffix(".service").unwrap_or(unit)).collect(),
             ),
@@ -113,7 +112,7 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
         "lsb" => match catalogue.lsb.get(rest) {
             Some(path) => Ok(ResourceKind::Lsb { path: path.clone() }),
             None => missing(
-                format!("there is no init script `{rest}` here"),
+                format!("init script `{rest}` not found on this node"),
                 rest,
                 catalogue.lsb.keys().map(String::as_str).collect(),
             ),
@@ -127,7 +126,7 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
             let known: Vec<String> =
                 catalogue.ocf.iter().map(|(provider, agent)| format!("{provider}:{agent}")).collect();
             missing(
-                format!("there is no OCF agent `{provider}:{agent}` here"),
+                format!("OCF agent `{provider}:{agent}` not found on this node"),
                 &format!("{provider}:{agent}"),
                 known.iter().map(String::as_str).collect(),
             )
@@ -136,14 +135,14 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
         _ if is_known(scheme, catalogue) => {
             let tail = word.get(scheme.len() + 1..).unwrap_or_default();
             let meant = Some(format!("{scheme}::{tail}"));
-            let why = "two colons go before an argument, here is one".to_owned();
+            let why = "resource arguments are separated by `::`, not by a single colon".to_owned();
             Err(NotFound { why, meant, sure: true, notes: Vec::new() })
         }
         _ => Err(NotFound {
-            why: format!("`{scheme}:` is no kind of resource"),
+            why: format!("unknown resource class `{scheme}:`"),
             meant: nearest(scheme, KINDS).map(|near| word.replacen(scheme, near, 1)),
             sure: suggest::meant(scheme, KINDS).is_some(),
-            notes: vec!["the kinds are systemd:UNIT, ocf:PROVIDER:AGENT and lsb:SCRIPT".into()],
+            notes: vec!["expected systemd:UNIT, ocf:PROVIDER:AGENT or lsb:SCRIPT".into()],
         }),
     }
 }
@@ -153,7 +152,7 @@ fn is_known(name: &str, catalogue: &Catalogue) -> bool {
         || [&catalogue.resource_d, &catalogue.shipped, &catalogue.lsb].iter().any(|all| all.contains_key(name))
 }
 
-/// The unit of that name, with its suffix; of `openvpn@office` the template counts.
+/// Returns the full name of the unit, if it exists. An instance such as `openvpn@office` exists if its template does.
 fn unit(name: &str, catalogue: &Catalogue) -> Option<String> {
     let suffixes = [".service", ".socket", ".target", ".mount", ".timer", ".path"];
     let full = if suffixes.iter().any(|s| name.ends_with(s)) { name.to_owned() } else { format!("{name}.service") };
@@ -163,16 +162,16 @@ fn unit(name: &str, catalogue: &Catalogue) -> Option<String> {
         Some(format!("{stem}@.{suffix}"))
     };
     let there = catalogue.units.contains(&full) || template().is_some_and(|t| catalogue.units.contains(&t));
-    // `redis.service` goes when `redis-server` is disabled, as it has to be here.
+    // Managed services must be disabled, which removes aliases such as `redis.service` for `redis-server`.
     let own = catalogue.aliases.get(&full).filter(|own| catalogue.units.contains(*own));
     if there { Some(full) } else { own.cloned() }
 }
 
-/// Why a word names nothing, where its unit is masked.
+/// Returns an error if the unit is masked.
 fn masked(name: &str, catalogue: &Catalogue) -> Option<NotFound> {
     let unit = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
     let hidden = catalogue.systemd_runs && catalogue.masked.contains(&unit);
-    let why = format!("`{name}` is masked on this machine: nothing can start it");
+    let why = format!("`{name}` is masked in systemd on this node, so it cannot start");
     let notes = vec![format!("on each node: systemctl unmask {name}")];
     hidden.then_some(NotFound { why, meant: None, sure: false, notes })
 }
@@ -184,9 +183,9 @@ fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
     let whole = |meant: &str| format!("{meant}{}", word.get(name.len()..).unwrap_or_default());
     let exists =
         |other: &str| catalogue.lsb.contains_key(other) || catalogue.systemd_runs && unit(other, catalogue).is_some();
-    let why = format!("nothing on this machine is called `{name}`");
+    let why = format!("resource `{name}` not found on this node");
     if let Some(here) = services::here(name, exists) {
-        let notes = vec![format!("`{name}` is what other distributions call it")];
+        let notes = vec![format!("`{name}` is the name of this service on other distributions")];
         return NotFound { why, meant: Some(whole(here)), sure: true, notes };
     }
     let units = catalogue.units.iter().filter(|_| catalogue.systemd_runs).filter_map(|u| u.strip_suffix(".service"));
@@ -197,25 +196,22 @@ fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
     let near = nearest(name, known.iter().copied());
     let versions = if near.is_none() { suggest::versions(name, known.iter().copied()) } else { Vec::new() };
     let meant = near.or(versions.first().copied().filter(|_| versions.len() == 1));
-    let mut notes =
-        vec!["looked for a native resource, a script in resource.d, a systemd unit and an init script".to_owned()];
+    let mut notes = vec!["searched built-in resources, resource.d, systemd units and init scripts".to_owned()];
     if !catalogue.systemd_runs && unit(name, catalogue).is_some() {
-        notes.push("there is a systemd unit of that name, but systemd does not run here".into());
+        notes.push("a systemd unit with this name exists, but systemd is not running".into());
     }
     if versions.len() > 1 {
-        notes.push(format!("here are `{}`: write the one that is meant", versions.join("`, `")));
+        notes.push(format!("use one of the installed versions: `{}`", versions.join("`, `")));
     } else if let Some(elsewhere) = elsewhere {
         notes.push(elsewhere);
     } else if meant.is_none() {
-        notes.push(format!(
-            "if it is still to be installed, install it on both nodes: `{name}` must exist before the node starts"
-        ));
+        notes.push(format!("install `{name}` on all nodes before starting Systole"));
     }
     NotFound { why, meant: meant.map(whole), sure: suggest::meant(name, known).is_some(), notes }
 }
 
-/// `192.168.1.1`, `192.168.1.1/24/eth0`, `fd00::1/64`: no script name has this form. A slip in an IPv4 address is left
-/// to the reader of addresses, so four groups of digits suffice.
+/// Recognises `192.168.1.1`, `192.168.1.1/24/eth0` and `fd00::1/64`, which cannot be script names. Any four groups of
+/// digits match, so that the address parser reports a typo in them.
 pub(crate) fn is_bare_address(word: &str) -> bool {
     let head = word.split('/').next().unwrap_or_default();
     let digits = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());

@@ -1,5 +1,5 @@
-//! Lines of ha.cf that name an address of haresources. It is wherever the service is: a beat to it reaches its own sender, and a
-//! ping says nothing of the network. Not here: addresses that a machine keeps (ha_cf/media.rs, ha_cf/pings.rs).
+//! Warns about `ucast` and `ping` lines that use a service address. On the active node that address is local, so
+//! heartbeats loop back and pings do not test the network.
 
 use crate::configuration::Medium;
 use crate::diagnostic::{Page, Severity};
@@ -13,18 +13,19 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, moving: &BTreeSet<IpAddr>, foun
     for Spanned { value, span } in &file.media {
         let (Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. }) = value else { continue };
         if moves(&host) {
-            let message =
-                format!("`{host}` moves with its group: the node that has it would hear itself, and not the other one");
+            let message = format!("`{host}` is a service address, so the active node would send heartbeats to itself");
             let diagnostic = page.at(Severity::Warning, "beats-to-service-address", span, message);
-            found.push(diagnostic.label("write the other node's own address"));
+            found.push(diagnostic.label("use the peer's fixed address"));
         }
     }
     for Spanned { value, span } in &file.pings {
         if let Some(host) = value.hosts.iter().find(moves) {
-            let message =
-                format!("`{host}` moves with its group: it answers the node that has it whatever the network does");
+            let message = format!(
+                "ping node `{host}` is a service address, so the active node gets replies even when the \
+                     network is down"
+            );
             let diagnostic = page.at(Severity::Warning, "ping-service-address", span, message);
-            found.push(diagnostic.label("name a host outside the cluster, as the router"));
+            found.push(diagnostic.label("use a host outside the cluster, such as the router"));
         }
     }
 }

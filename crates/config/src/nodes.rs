@@ -1,5 +1,4 @@
-//! Which node is meant: short and full names, this machine's own, and near misses.
-//! Not here: lines of files.
+//! Matches node names (short, fully qualified or misspelt), and identifies the local node.
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::suggest::{self, nearest};
@@ -7,20 +6,20 @@ use crate::surroundings::Surroundings;
 use crate::words::Spanned;
 use systole_core::NodeName;
 
-/// The node of that name, else the only one whose short name equals it or that is its short name.
+/// Finds a node by its exact name, or else by a unique match between a short and a fully qualified name.
 pub fn find<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeName> {
     let name = NodeName::new(name).ok()?;
     if let Some(same) = nodes.iter().find(|node| **node == name) {
         return Some(same);
     }
-    // `nico` and `nico.test.local` are one; `nico.a` and `nico.b` are two.
+    // `nico` matches `nico.test.local`, but `nico.a` does not match `nico.b`.
     let alike = |node: &&NodeName| node.short() == name.as_str() || name.short() == node.as_str();
     let mut all = nodes.iter().filter(alike);
     let only = all.next()?;
     all.next().is_none().then_some(only)
 }
 
-/// The node that was meant by a name that is none; full and short names count.
+/// Returns the node that a misspelt short or full name unambiguously refers to.
 pub(crate) fn meant<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeName> {
     let full = suggest::meant(name, nodes.iter().map(NodeName::as_str));
     let short = || suggest::meant(name, nodes.iter().map(NodeName::short));
@@ -30,7 +29,7 @@ pub(crate) fn meant<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeNam
     all.next().is_none().then_some(only)
 }
 
-/// This machine's name in the cluster.
+/// Returns the local node's name, or reports that ha.cf does not list this host.
 pub(crate) fn own(
     page: Page<'_>,
     nodes: &[Spanned<NodeName>],
@@ -38,16 +37,17 @@ pub(crate) fn own(
     found: &mut Vec<Diagnostic>,
 ) -> Option<NodeName> {
     let (machine, source) = match &around.nodeinfo {
-        Some(name) => (name.trim(), "nodeinfo says"),
-        None => (around.uname.trim(), "uname -n says"),
+        Some(name) => (name.trim(), "the nodeinfo file"),
+        None => (around.uname.trim(), "`uname -n`"),
     };
     let shown = crate::words::printable(machine.as_bytes());
     let Some(first) = nodes.first() else {
         let line = format!("node {shown} OTHER-NODE");
-        let diagnostic = Diagnostic::of_file(Severity::Error, "no-nodes", page.file, page.path, "ha.cf names no node");
+        let diagnostic =
+            Diagnostic::of_file(Severity::Error, "no-nodes", page.file, page.path, "ha.cf has no `node` line");
         found.push(
             diagnostic
-                .note(format!("this machine is `{shown}` ({source} so); the other one must be named too"))
+                .note(format!("list all nodes, including this host, which is `{shown}` according to {source}"))
                 .suggest(line),
         );
         return None;
@@ -56,34 +56,36 @@ pub(crate) fn own(
     if let Some(me) = find(&names, machine) {
         if me.as_str() != machine.to_ascii_lowercase() {
             let span = nodes.iter().find(|n| n.value == *me).map_or(first.span.clone(), |n| n.span.clone());
-            let message = format!("this machine is node `{me}`");
+            let message = format!("this host is node `{me}`");
             found.push(
                 page.at(Severity::Note, "own-node", &span, message)
-                    .label(format!("{source} `{shown}`, which is the same node")),
+                    .label(format!("matches the host name `{shown}` from {source}")),
             );
         }
         return Some(me.clone());
     }
     let near = nearest(machine, names.iter().map(NodeName::as_str));
     let place = nodes.iter().find(|n| Some(n.value.as_str()) == near).unwrap_or(first);
-    let message = format!("this machine is called `{shown}`, and ha.cf has no such node");
-    let diagnostic =
-        page.at(Severity::Error, "own-node-missing", &place.span, message).note(format!("{source} `{shown}`"));
+    let message = format!("this host, `{shown}`, is not listed as a node in ha.cf");
+    let diagnostic = page
+        .at(Severity::Error, "own-node-missing", &place.span, message)
+        .note(format!("the host name `{shown}` comes from {source}"));
     let sure = suggest::meant(machine, names.iter().map(NodeName::as_str)).is_some();
     found.push(match NodeName::new(machine).ok().filter(|_| sure) {
         Some(own) => {
-            let diagnostic = diagnostic.label(format!("probably `{own}` was meant"));
+            let diagnostic = diagnostic.label(format!("did you mean `{own}`?"));
             page.renamed(diagnostic, &place.span, own.as_str())
         }
-        _ => diagnostic
-            .label("a `node` line must name this machine")
-            .note("write the name that `uname -n` prints, or the name from ha.cf into the file nodeinfo beside it"),
+        _ => diagnostic.label("a `node` line must list this host").note(
+            "use the name from `uname -n`, or put this host's node name in a file called nodeinfo next to \
+                 ha.cf",
+        ),
     });
     None
 }
 
-/// Apache and many others ask for the name of their machine when they start. Without an answer that takes ten seconds and more, and a
-/// name server is out of reach in the very moments in which they have to start.
+/// Warns if the host name resolves only through DNS. Apache and other services look it up at startup, which takes ten
+/// seconds or more without DNS, and DNS is often unreachable during a failover.
 pub(crate) fn resolved(
     page: Page<'_>,
     nodes: &[Spanned<NodeName>],
@@ -95,7 +97,8 @@ pub(crate) fn resolved(
     let Some(place) = nodes.iter().find(|node| around.unresolved && Some(&node.value) == me) else { return };
     let name = crate::words::printable(around.uname.trim().as_bytes());
     let message = format!(
-        "only a name server knows `{name}`: while none answers, Apache and other services start many seconds later"
+        "the host name `{name}` resolves only through DNS; a DNS outage delays the start of Apache and other \
+         services by many seconds"
     );
     let diagnostic = page.at(Severity::Warning, "own-name-unresolved", &place.span, message);
     found.push(diagnostic.label("not in /etc/hosts").note(format!("add to /etc/hosts: 127.0.1.1 {name}")));

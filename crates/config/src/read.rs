@@ -1,5 +1,4 @@
-//! The three files together: one reading, all faults, and the configuration if nothing stands in its way.
-//! Not here: the single files; mending (fix.rs).
+//! Parses and validates all three files together, and assembles the configuration if they have no errors.
 
 use crate::authkeys::{self, AuthKeys};
 use crate::configuration::{Configuration, PingNode};
@@ -19,13 +18,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_core::{Failback, FormerReading, GroupId, GroupSettings, NodeName, Probing, Settings, Timing};
 
-/// The largest cluster this is made for.
+/// The maximum number of nodes.
 const NODES_MAX: usize = 16;
 
-/// What came of the files.
+/// The result of parsing the configuration files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reading {
-    /// In the order of the files, and of the lines in each.
+    /// The diagnostics, sorted by file and position.
     pub diagnostics: Vec<Diagnostic>,
     /// Present exactly when no diagnostic is an error.
     pub configuration: Option<Configuration>,
@@ -34,7 +33,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// How many of that severity.
+    /// Counts the diagnostics of one severity.
     pub fn count(&self, severity: Severity) -> usize {
         self.diagnostics.iter().filter(|d| d.severity == severity).count()
     }
@@ -49,14 +48,14 @@ pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option
     (found, keys.filter(|_| sound))
 }
 
-/// Reads all three files. Pure: the same files in the same surroundings give the same reading.
+/// Parses all three files. The result depends only on the arguments.
 pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
     let split = read_with(sources, around, NodeLines::Split);
     let is_cluster = split.configuration.as_ref().is_some_and(|configuration| configuration.core.nodes.len() > 1);
     if is_cluster || !split.diagnostics.iter().any(|found| found.code == ha_cf::LINE_END_MISSING) {
         return split;
     }
-    // What was taken for a directive behind a lost line end may be the name of a node.
+    // A word that looked like a directive after a lost line break may be a node name, so retry without splitting.
     Some(read_with(sources, around, NodeLines::Whole)).filter(|whole| whole.configuration.is_some()).unwrap_or(split)
 }
 
@@ -65,7 +64,7 @@ fn read_with(sources: &Sources, around: &Surroundings, node_lines: NodeLines) ->
     let ha_cf = plain(&sources.ha_cf, FileKind::HaCf, &mut found);
     let haresources = plain(&sources.haresources, FileKind::Haresources, &mut found);
     let authkeys = plain(&sources.authkeys, FileKind::Authkeys, &mut found);
-    // An address that this machine has for a while is none of its own, and the same file means the same on both.
+    // Hide the service addresses that this node currently has, so that active node and standby get the same result.
     let moving = haresources.as_ref().map(|file| haresources::addresses(&file.text)).unwrap_or_default();
     let around = &Surroundings { interfaces: around.hiding(|own| moving.contains(&own)), ..around.clone() };
     let main = ha_cf.as_ref().map(|file| head(file, around, node_lines, &mut found));
@@ -125,7 +124,7 @@ fn typing_errors(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>)
     }
 }
 
-/// ha.cf, and what could be made of it.
+/// The parsed ha.cf and the values derived from it.
 struct Head {
     file: HaCf,
     nodes: Vec<NodeName>,
@@ -134,16 +133,19 @@ struct Head {
     deadping: Duration,
 }
 
-/// Faults of the machine that no line of the files causes.
+/// Reports problems of the host that are independent of the configuration.
 fn machine(ha_cf: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
     let warning = |code, message: &str| Diagnostic::of_file(Severity::Warning, code, FileKind::HaCf, ha_cf, message);
     if around.enabled_units.iter().any(|unit| unit == "heartbeat") {
-        let message = "the old heartbeat is started at boot too; it would take the same port and the same addresses";
+        let message = "the legacy heartbeat service is enabled at boot; it would compete with Systole for the UDP port \
+             and service addresses";
         found.push(warning("heartbeat-enabled", message).note("systemctl disable --now heartbeat"));
     }
     if let Some(release) = &around.old_kernel {
-        let message =
-            format!("this kernel ({release}) refuses pidfd_open: the resource `apache` cannot be watched or stopped");
+        let message = format!(
+            "pidfd_open is not available on this kernel ({release}), so the `apache` resource cannot be \
+                 monitored or stopped"
+        );
         let note = "Systole needs Linux 5.3 or newer; in a container, allow that system call";
         found.push(warning("old-kernel", &message).note(note));
     }
@@ -156,15 +158,15 @@ fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found
     let nodes: Vec<NodeName> = file.nodes.iter().map(|n| n.value.clone()).collect();
     let me = nodes::own(page, &file.nodes, around, found);
     if let Some(extra) = file.nodes.get(NODES_MAX) {
-        let message = format!("more than {NODES_MAX} nodes");
-        found.push(page.at(Severity::Error, "too-many-nodes", &extra.span, message).label("this is one too many"));
+        let message = format!("too many nodes; the limit is {NODES_MAX}");
+        found.push(page.at(Severity::Error, "too-many-nodes", &extra.span, message).label("over the limit"));
     }
     if let [only] = &file.nodes[..] {
-        let message = "the cluster has one node: nothing can take over from it";
-        found.push(page.at(Severity::Warning, "one-node", &only.span, message).label("name the other one too"));
+        let message = "the cluster has only one node, so failover is not possible";
+        found.push(page.at(Severity::Warning, "one-node", &only.span, message).label("add a second node"));
     }
     if file.failback.is_none() {
-        let message = "`auto_failback` is not given; Heartbeat's `legacy` is taken, which here means the same as `on`";
+        let message = "`auto_failback` is not set; the default is `legacy`, which behaves like `on`";
         found.push(
             Diagnostic::of_file(Severity::Note, "no-failback", page.file, page.path, message)
                 .suggest("auto_failback on"),
@@ -173,9 +175,9 @@ fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found
     if file.media.is_empty() && !file.media_tried {
         found.push(no_medium(page, around));
     } else if file.media.is_empty() && !found.iter().any(|d| d.severity == Severity::Error) {
-        let message = "no line of ha.cf opens a link on this machine";
+        let message = "ha.cf defines no heartbeat link that this node can use";
         let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message);
-        found.push(diagnostic.note("each `ucast` line names an address of this machine; the other node's is missing"));
+        found.push(diagnostic.note("every `ucast` line has this node's own address; add one with the peer's address"));
     }
     let timing = timing::check(page, &file, found);
     if let Some(timing) = &timing {
@@ -189,30 +191,32 @@ fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found
 }
 
 fn no_medium(page: Page<'_>, around: &Surroundings) -> Diagnostic {
-    let message = "ha.cf opens no link: the nodes cannot hear each other";
+    let message = "ha.cf defines no heartbeat link, so the nodes cannot communicate";
     let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message)
-        .note("the kinds of link are bcast, mcast, mcast6, ucast, ucast6 and serial; two of them on different cables are best");
+        .note("add a bcast, mcast, mcast6, ucast, ucast6 or serial line; two independent links are recommended");
     let Some(device) = around.interfaces.iter().find(|i| i.has_others && i.has_broadcast).map(|i| &i.name) else {
-        let alone = "on none of the network interfaces that are here now can another machine be";
+        let alone = "no interface on this node can currently broadcast to another host";
         let diagnostic = if around.interfaces.is_empty() { diagnostic } else { diagnostic.note(alone) };
         return diagnostic.suggest("bcast eth0");
     };
     let end = page.text.len();
     let newline = if page.text.ends_with(b"\n") || end == 0 { "" } else { "\n" };
     let edits = vec![(end..end, format!("{newline}bcast {device}\n"))];
-    page.fixed(diagnostic, edits, format!("beats go by broadcast on {device}")).suggest(format!("bcast {device}"))
+    page.fixed(diagnostic, edits, format!("heartbeats should be broadcast on {device}"))
+        .suggest(format!("bcast {device}"))
 }
 
-/// Root runs what these files name, so nobody else may write them.
+/// Warns if other users can write the file, because root runs the programs that it names.
 fn writable(page: Page<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
     if file.mode & 0o022 != 0 {
-        let message = format!("others may write {}; root runs what stands in it", file.path.display());
+        let message =
+            format!("{} is writable by other users, who could use it to run commands as root", file.path.display());
         let diagnostic = Diagnostic::of_file(Severity::Warning, "writable-by-others", page.file, page.path, message);
         found.push(diagnostic.note(format!("chmod go-w {}", file.path.display())));
     }
 }
 
-/// Gives the groups what ha.cf sets for all of them.
+/// Applies the defaults from ha.cf to the groups.
 fn apply_defaults(file: &HaCf, groups: &mut Groups) {
     groups.core.iter_mut().filter(|g| g.probe == Probing::On).for_each(|g| g.probe = file.probe);
     let retries = file.services.retries.unwrap_or_default();
@@ -235,7 +239,7 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
     let digest_with = |timing: &Timing| digest(&nodes, &groups, timing, failback, &pings, witness.as_ref());
     let former = former.map(|timing| FormerReading { timing, digest: digest_with(&timing) });
     let digest = digest_with(&timing);
-    // Each node may be as patient as it likes: that is no difference of the files that matters to the other.
+    // `fastdead` may differ between nodes, so it is not part of the digest.
     let timing = timing.with_fastdead(file.fastdead);
     let media: Vec<_> = file.media.into_iter().map(|m| m.value).collect();
     let links = media.iter().map(|m| m.link()).collect();
@@ -280,7 +284,8 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
     })
 }
 
-/// FNV-1a over what must be equal on all nodes; names of this machine and its media are not in it.
+/// Hashes the settings that must be identical on all nodes (FNV-1a). Excludes the local node name and the links. Nodes
+/// of different versions compare the result, so the hashed text must not change.
 fn digest(
     nodes: &[NodeName],
     groups: &Groups,
@@ -304,7 +309,7 @@ fn digest(
         Failback::Off => "failback off",
         Failback::Legacy => "failback legacy",
     });
-    // Without warm services nothing is added: the digest stays that of versions that did not know them.
+    // Optional features add text only when used, so that the digest matches that of versions without them.
     for group in &groups.groups {
         for resource in group.resources.iter().filter(|r| r.watching.warm == Some(true)) {
             text.push_str(&format!("\nwarm {} {}", group.key, resource.word));
@@ -316,8 +321,7 @@ fn digest(
     for (group, follow) in groups.groups.iter().filter_map(|group| Some((group, group.follow.as_ref()?))) {
         text.push_str(&format!("\nfollow {} {follow}", group.key));
     }
-    // The same without ping nodes. Which hosts stand
-    // for a name may differ: each node may have a router of its own.
+    // Hash only the names of ping nodes. Their hosts may differ, because each node may have its own router.
     let mut names: Vec<&NodeName> = pings.iter().map(|p| &p.name).collect();
     names.sort();
     for name in names {

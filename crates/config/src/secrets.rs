@@ -1,5 +1,4 @@
-//! A configuration with `***` in the place of each secret, for output that programs read.
-//! Not here: secrets in diagnostics (extension/fence/hide.rs).
+//! Replaces the secrets in a configuration with `***`, for JSON output.
 
 use crate::configuration::Configuration;
 use crate::extension::fence::{Http, Value, Way, is_secret};
@@ -8,7 +7,7 @@ use crate::extension::notify::{Hook, Receiver};
 const HIDDEN: &str = "***";
 
 impl Configuration {
-    /// A copy to show. It has the same structure, and cannot be run.
+    /// Returns a redacted copy with the same structure, for display only.
     #[must_use]
     pub fn without_secrets(&self) -> Configuration {
         let mut shown = self.clone();
@@ -33,7 +32,7 @@ impl Configuration {
     }
 }
 
-/// Is it an address with `USER:PASSWORD@` in it?
+/// Returns whether the value contains `USER:PASSWORD@`.
 fn has_password(value: &Value) -> bool {
     value.text().and_then(|text| text.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'))
 }
@@ -48,7 +47,7 @@ fn hide_http(http: &mut Http) {
     http.headers.iter_mut().chain(&mut http.token).chain(password).for_each(hide);
 }
 
-/// The name of a file is no secret.
+/// Masks an inline value. A file path is not secret, and is kept.
 fn hide(value: &mut Value) {
     if let Value::Text(text) = value {
         HIDDEN.clone_into(text);

@@ -1,7 +1,7 @@
-//! One service under several names: what Debian calls it, and what other distributions, old scripts and agents do.
-//! Not here: which of them exist on this machine (the catalogue).
+//! The alternative names of common services across distributions, init scripts and agents.
 
-/// Debian's name first. `haresources` is copied from machine to machine, and from old manuals.
+/// Each row lists the names of one service, Debian's first. haresources is often copied from other systems or old
+/// manuals.
 const NAMES: &[&[&str]] = &[
     &["apache2", "httpd", "apache", "httpd2"],
     &["mariadb", "mysql", "mysqld"],
@@ -20,33 +20,33 @@ const NAMES: &[&[&str]] = &[
     &["tftpd-hpa", "tftp"],
     &["ntpsec", "ntp", "ntpd"],
 ];
-/// Services elsewhere that Debian starts with another one.
+/// Services that are separate on other distributions, with the Debian service that includes them.
 const PARTS: &[(&str, &str)] = &[("nfslock", "nfs-kernel-server"), ("rpcidmapd", "nfs-kernel-server")];
 
 fn row(name: &str) -> Option<&'static [&'static str]> {
     NAMES.iter().copied().find(|row| row.contains(&name))
 }
 
-/// Are these two names of one service?
+/// Returns whether both names refer to the same service.
 pub(crate) fn same(left: &str, right: &str) -> bool {
     left == right || row(left).is_some_and(|row| row.contains(&right))
 }
 
-/// By which name it is known here, whatever it is called.
+/// Returns the canonical (Debian) name of a service.
 pub(crate) fn usual(name: &str) -> &str {
     row(name).and_then(|row| row.first()).copied().unwrap_or(name)
 }
 
-/// What the service is called where `exists` knows a name.
+/// Returns another name of the service for which `exists` is true.
 pub(crate) fn here(name: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
     row(name)?.iter().copied().find(|other| *other != name && exists(other))
 }
 
-/// What to install or write on Debian for a name of elsewhere, as a sentence.
+/// Returns advice on the Debian equivalent of another distribution's service name.
 pub(crate) fn on_debian(name: &str) -> Option<String> {
     if let Some((_, whole)) = PARTS.iter().find(|(part, _)| *part == name) {
-        return Some(format!("Debian and Ubuntu start this together with `{whole}`: take the word out"));
+        return Some(format!("Debian and Ubuntu start this service together with `{whole}`; remove it from the group"));
     }
     let debian = row(name)?.first().filter(|debian| **debian != name)?;
-    Some(format!("Debian and Ubuntu call it `{debian}`; it must be installed on both nodes before they start"))
+    Some(format!("Debian and Ubuntu call it `{debian}`; install it on all nodes before starting Systole"))
 }

@@ -1,5 +1,4 @@
-//! The three files as they were found. Their text is wiped on drop, since one of them holds keys.
-//! Not here: who reads them from disk (the program does).
+//! The raw contents of the three configuration files. They are wiped on drop, because authkeys contains secrets.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::{authkeys, text};
@@ -7,10 +6,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// No file is longer: the largest real haresources has a thousand lines.
+/// The maximum file size in bytes, enough for an haresources of a thousand lines.
 pub const FILE_MAX: usize = 1 << 18;
 
-/// One file and what the system says about it.
+/// A file's contents, permissions and owner.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SourceFile {
     pub path: PathBuf,
@@ -34,22 +33,22 @@ pub struct Unreadable {
     pub why: Why,
 }
 
-/// Why not.
+/// The reason why a file could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Why {
-    #[error("there is no such file")]
+    #[error("no such file")]
     Absent,
     #[error("permission denied")]
     Denied,
     #[error("it is a directory")]
     Directory,
-    #[error("it is longer than {FILE_MAX} bytes")]
+    #[error("the file is larger than {FILE_MAX} bytes")]
     TooLong,
     #[error("{0}")]
     Other(String),
 }
 
-/// All three.
+/// The three configuration files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sources {
     pub ha_cf: Result<SourceFile, Unreadable>,
@@ -57,7 +56,7 @@ pub struct Sources {
     pub authkeys: Result<SourceFile, Unreadable>,
 }
 
-/// The file in its plain form; why there is none is told.
+/// Returns the file as normalised UTF-8, or reports why it cannot be read.
 pub(crate) fn plain(
     source: &Result<SourceFile, Unreadable>,
     kind: FileKind,
@@ -67,21 +66,23 @@ pub(crate) fn plain(
         Ok(file) => return text::plain(file, kind, found),
         Err(unreadable) => unreadable,
     };
-    let (code, what) = match why {
-        Why::Absent => ("file-missing", "is missing"),
-        _ => ("file-unreadable", "cannot be read"),
+    let (code, message) = match why {
+        Why::Absent => ("file-missing", format!("{} is missing", path.display())),
+        _ => ("file-unreadable", format!("{} cannot be read: {why}", path.display())),
     };
-    let message = format!("{} {what}: {why}", path.display());
     let diagnostic = Diagnostic::of_file(Severity::Error, code, kind, path, message);
     found.push(match (why, kind) {
         (Why::Absent, FileKind::HaCf) => {
-            diagnostic.note("it names the nodes, the links and the times; the directory is chosen with --config-dir")
+            diagnostic.note("ha.cf defines the nodes, links and timeouts; use --config-dir to read another directory")
         }
         (Why::Absent, FileKind::Haresources) => diagnostic
-            .note("it says which node runs what, the same on all nodes")
+            .note("haresources defines the resource groups, and must be identical on all nodes")
             .suggest("NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"),
         (Why::Absent, FileKind::Authkeys) => diagnostic
-            .note("it holds the key, the same on all nodes, and only root may read it (chmod 600)")
+            .note(
+                "authkeys contains the shared key; it must be identical on all nodes and readable only by root \
+                 (chmod 600)",
+            )
             .note(authkeys::MAKE_KEY)
             .suggest("auth 1\n1 sealed KEY"),
         (Why::Denied, _) => diagnostic.note("run this as root"),

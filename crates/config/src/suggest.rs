@@ -1,8 +1,7 @@
-//! Near misses: what was probably meant, and what was certainly meant.
-//! Not here: which words exist (directives.rs, the catalogue of the machine).
+//! Spelling suggestions for misspelt names.
 
-/// The candidate nearest to `word`, if one is near enough to be worth saying: at most a third of its letters differ,
-/// and never more than three. Case does not count as a difference. Ties go to the earlier candidate.
+/// Returns the candidate closest to `word`, ignoring case. The edit distance may be a third of the word's length, but
+/// at least 1 and at most 3. Ties go to the earlier candidate.
 pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.to_lowercase();
     let limit = (word.chars().count() / 3).clamp(1, 3);
@@ -20,19 +19,19 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
     best.map(|(_, candidate)| candidate)
 }
 
-/// The candidate that was meant, if nothing else can have been: the only one that is so near, and no other name of the
-/// same series. `web1` is not `web2`, `node-a` is not `node-b`, and `mysql1` is not `mysql`.
+/// Returns the closest candidate only if it is safe to correct automatically: no other candidate is as close, and the
+/// two names are not part of a series, such as `web1` and `web2`, `node-a` and `node-b`, or `mysql1` and `mysql`.
 pub(crate) fn meant<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let all: Vec<&str> = candidates.into_iter().collect();
     let near = nearest(word, all.iter().copied())?;
     let word = word.to_lowercase();
     let least = distance(&word, &near.to_lowercase());
-    // One that is so much longer or shorter is farther away.
-    let is_rival = |other: &str| {
+    // The difference in length is a cheap lower bound on the edit distance.
+    let is_as_close = |other: &str| {
         let other = other.to_lowercase();
         other.chars().count().abs_diff(word.chars().count()) <= least && distance(&word, &other) <= least
     };
-    let alone = !all.iter().any(|other| *other != near && is_rival(other));
+    let alone = !all.iter().any(|other| *other != near && is_as_close(other));
     (alone && !of_one_series(&word, &near.to_lowercase())).then_some(near)
 }
 
@@ -46,16 +45,17 @@ pub(crate) fn versions<'a>(word: &str, candidates: impl IntoIterator<Item = &'a 
     all
 }
 
-/// A shorter name that lacks its last letter may be another one of the series.
+/// A prefix shorter than this may be a name in its own right, rather than a truncated one.
 const WHOLE_MIN: usize = 5;
 
-/// Do a typed word and a name differ in a number, or in the last letter of a part alone?
+/// Returns whether two names look like members of a series: they differ in a number, or only in the last letter of one
+/// part.
 fn of_one_series(left: &str, right: &str) -> bool {
     let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
     if digits(left) != digits(right) {
         return true;
     }
-    // `weba` and `web`; a letter that was typed twice is a slip.
+    // `weba` and `web` are a series, but a doubled last letter is a typo.
     if let Some(more) = left.strip_prefix(right) {
         return !more.is_empty() && !right.ends_with(more);
     }
@@ -71,7 +71,7 @@ fn of_one_series(left: &str, right: &str) -> bool {
     }
 }
 
-/// Letters inserted, left out, replaced or swapped with their neighbour (optimal string alignment).
+/// Returns the edit distance: insertions, deletions, substitutions and adjacent swaps (optimal string alignment).
 fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let width = right.len() + 1;

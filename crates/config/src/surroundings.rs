@@ -1,5 +1,4 @@
-//! What the reader of the files must know about the machine. Gathered by the program, so that reading stays pure.
-//! Not here: how it is found out.
+//! The facts about the host that validation needs. The caller gathers them, so that this crate does no IO.
 
 use crate::configuration::Medium;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,14 +6,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use systole_core::LinkName;
 
-/// Facts of this machine. An empty list of interfaces, ttys or users means "not known": nothing is checked against it.
+/// Facts about this host. An empty list of interfaces, ttys or users means "unknown", and disables the related checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Surroundings {
     /// `uname -n`.
     pub uname: String,
     /// The user that reads the files, and would run the daemon.
     pub my_uid: u32,
-    /// First line of `nodeinfo` in the configuration directory, if that file exists; goes before `uname`.
+    /// The first line of `nodeinfo` in the configuration directory, if that file exists. Overrides `uname`.
     pub nodeinfo: Option<String>,
     pub interfaces: Vec<InterfaceFact>,
     /// Serial ports that exist.
@@ -24,34 +23,36 @@ pub struct Surroundings {
     pub enabled_units: Vec<String>,
     /// Local users.
     pub users: Vec<String>,
-    /// Some program that takes mail (`sendmail` or `mail`) is installed.
+    /// A local mail transfer agent is available.
     pub mailer: bool,
-    /// The longest silence of the last week that each other node survived, as the daemon observed it.
+    /// The longest heartbeat gap of each peer in the last week, as recorded by the daemon.
     pub silences: BTreeMap<String, crate::profile::LongestSilence>,
-    /// The directory of the three files, if it could be looked at.
+    /// The permissions of the configuration directory, if it is accessible.
     pub directory: Option<DirectoryFact>,
-    /// Files of the same names in the other usual directory, which say something else and are not read.
+    /// Ignored files in the alternative configuration directory that differ from those in use.
     pub unread: Vec<PathBuf>,
-    /// Only a name server knows the name of this machine.
+    /// The host name resolves only through DNS.
     pub unresolved: bool,
     /// The names in /etc/hosts, in lower case; `None` if they are not known.
     pub local_names: Option<BTreeSet<String>>,
-    /// What is wrong with watchdog devices that ha.cf names, and what to do about it.
+    /// The problem and suggested fix for each faulty watchdog device in ha.cf.
     pub watchdogs: BTreeMap<PathBuf, (String, String)>,
-    /// The permission bits of each of [`paths_of_fences`](crate::paths_of_fences) that could be looked for; nothing where it is missing.
+    /// The permission bits of each accessible path from [`paths_of_fences`](crate::paths_of_fences); `None` if it does
+    /// not exist.
     pub modes: BTreeMap<PathBuf, Option<u32>>,
-    /// The release of the kernel, if it refuses `pidfd_open`.
+    /// The kernel release, if `pidfd_open` is unavailable.
     pub old_kernel: Option<String>,
 }
 
 impl Surroundings {
-    /// The interface of this machine in whose network the address is, if a packet to it would leave by another one.
+    /// If `address` is outside the subnets of `device`, returns another interface whose subnet contains it.
     pub(crate) fn other_network(&self, device: &str, address: IpAddr) -> Option<&InterfaceFact> {
         self.interfaces.iter().find(|i| i.name == device).filter(|named| !named.holds(address))?;
         self.interfaces.iter().find(|i| i.name != device && i.name != "lo" && i.holds(address))
     }
 
-    /// The interfaces, without some addresses that they have now; in which networks they are stays known.
+    /// Returns the interfaces with each `hidden` address replaced by its network address, so that the subnet stays
+    /// known.
     #[must_use]
     pub fn hiding(&self, hidden: impl Fn(IpAddr) -> bool) -> Vec<InterfaceFact> {
         let mut all = self.interfaces.clone();
@@ -63,7 +64,7 @@ impl Surroundings {
         all
     }
 
-    /// Links of these media on which no beat can pass as this machine is now.
+    /// Returns the links that currently cannot carry heartbeats on this host.
     pub fn idle_links(&self, media: &[Medium]) -> BTreeSet<LinkName> {
         let there = |device: &str| {
             self.interfaces.is_empty() || self.interfaces.iter().any(|i| i.name == device && i.has_others)
@@ -83,7 +84,7 @@ impl Surroundings {
     }
 }
 
-/// The rights on a directory.
+/// The permissions and owner of a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DirectoryFact {
     /// Permission bits (`st_mode & 0o7777`).
@@ -96,14 +97,15 @@ pub struct DirectoryFact {
 pub struct InterfaceFact {
     pub name: String,
     pub has_broadcast: bool,
-    /// Another machine can be on it: not on `lo`, a dummy, a port of a bridge or a bridge for guests of this machine.
+    /// The interface can reach other hosts. False for loopback, dummies, bridge ports and bridges with only local
+    /// guests.
     pub has_others: bool,
-    /// Its own addresses with their prefix lengths.
+    /// The interface's addresses, with their prefix lengths.
     pub networks: Vec<(IpAddr, u8)>,
 }
 
 impl InterfaceFact {
-    /// Does a network of this interface hold the address?
+    /// Returns whether one of the interface's subnets contains the address.
     pub fn holds(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|(own, prefix)| same_network(*own, address, *prefix))
     }
@@ -113,7 +115,7 @@ fn same_network(left: IpAddr, right: IpAddr, prefix: u8) -> bool {
     left.is_ipv4() == right.is_ipv4() && network(left, prefix) == network(right, prefix)
 }
 
-/// The first address of its network.
+/// Returns the network address of the subnet.
 fn network(address: IpAddr, prefix: u8) -> IpAddr {
     match address {
         IpAddr::V4(ip) => {
@@ -126,28 +128,29 @@ fn network(address: IpAddr, prefix: u8) -> IpAddr {
     }
 }
 
-/// What a resource word can name here.
+/// The scripts, units and agents installed on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Catalogue {
     /// Executable scripts of `resource.d`, by name.
     pub resource_d: BTreeMap<String, PathBuf>,
-    /// Those that came with this program.
+    /// The scripts shipped with Systole, by name.
     pub shipped: BTreeMap<String, PathBuf>,
-    /// Scripts of both that call themselves a copy.
+    /// The scripts in `resource_d` and `shipped` that declare themselves replica scripts.
     pub copies: BTreeSet<PathBuf>,
     /// The replica scripts that speak protocol 2.
     pub reporting: BTreeSet<PathBuf>,
     /// Executable init scripts, by name.
     pub lsb: BTreeMap<String, PathBuf>,
-    /// Scripts of both kinds that surely do not know the question `status`.
+    /// The scripts in `resource_d` and `lsb` that certainly lack a `status` action.
     pub deaf: BTreeSet<PathBuf>,
     /// Unit files, with their suffix: `apache2.service`, `openvpn@.service`.
     pub units: BTreeSet<String>,
-    /// Units that stay active without a process, and want no other that would do their work.
+    /// Units that stay active without a process, and pull in no other unit that has one.
     pub empty: BTreeSet<String>,
     /// Units that nothing can start until they are unmasked.
     pub masked: BTreeSet<String>,
-    /// Units that are another name of one: `mysql.service` of `mariadb.service`. Some are there only while that is enabled.
+    /// Maps unit aliases to their units, such as `mysql.service` to `mariadb.service`. Some exist only while the unit
+    /// is enabled.
     pub aliases: BTreeMap<String, String>,
     /// systemd runs as process 1.
     pub systemd_runs: bool,
@@ -156,7 +159,7 @@ pub struct Catalogue {
 }
 
 impl Catalogue {
-    /// Has the unit, or its template, no process of its own or of others to be seen by?
+    /// Returns whether the unit, or its template, has no process to monitor.
     pub(crate) fn is_empty(&self, unit: &str) -> bool {
         let template = unit.split_once('@').map(|(stem, rest)| {
             let kind = rest.rsplit('.').next().unwrap_or_default();
@@ -165,10 +168,10 @@ impl Catalogue {
         self.empty.contains(unit) || template.is_some_and(|template| self.empty.contains(&template))
     }
 
-    /// The unit's own name, whatever it was called by. Without `.service`, as people write it.
+    /// Resolves aliases, and returns the unit's name without `.service`.
     pub(crate) fn own_name<'a>(&'a self, unit: &'a str) -> &'a str {
         let mut name = unit;
-        // An alias of an alias is rare; a circle must not hold the start.
+        // Chains of aliases are short. The limit stops a cycle from hanging the daemon's start.
         for _ in 0..4 {
             let full = if name.contains('.') { None } else { self.aliases.get(&format!("{name}.service")) };
             let Some(next) = self.aliases.get(name).or(full) else { break };

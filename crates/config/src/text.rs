@@ -1,20 +1,19 @@
-//! The bytes of a file to the text that was meant: encodings, line ends, blanks that are none to a machine.
-//! Every reader of the three files goes through here. Not here: lines and words (words.rs).
+//! Normalises the encoding, line endings and Unicode spaces of a configuration file before it is parsed.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::sources::{SourceFile, Sources};
 use zeroize::Zeroizing;
 
-/// What opens a file that no text editor saved as text.
+/// The signatures of file formats that users may mistake for plain text.
 const FOREIGN: [(&[u8], &str); 5] = [
-    (b"PK\x03\x04", "a word processor's document or an archive"),
-    (b"{\\rtf", "a document of a word processor (RTF)"),
+    (b"PK\x03\x04", "an office document or ZIP archive"),
+    (b"{\\rtf", "an RTF document"),
     (b"%PDF", "a PDF document"),
     (b"<!DOCTYPE", "a web page"),
     (b"<html", "a web page"),
 ];
 
-/// The file as UTF-8 with plain blanks, where it was saved in another way. `None`: it cannot be text, which is told.
+/// Returns the file as UTF-8 with ASCII spaces. Reports an error and returns `None` if it is not text.
 pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>) -> Option<SourceFile> {
     let mut tell = |severity, code, message: String| {
         found.push(Diagnostic::of_file(severity, code, kind, &file.path, message));
@@ -28,23 +27,27 @@ pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnosti
         }
     };
     if utf16(&file.text).is_some() {
-        let message = format!("{name} is saved as UTF-16; it is read here, Heartbeat could not: save it as UTF-8");
+        let message =
+            format!("{name} is saved as UTF-16, which Systole can read but Heartbeat cannot; save it as UTF-8");
         tell(Severity::Warning, ODD[0], message);
     }
     match returns(&mut text, kind) {
         Returns::None => {}
         Returns::Lines => {
-            let message = format!("the lines of {name} end in CR alone, which Heartbeat would take for one long line");
+            let message = format!("{name} has CR line endings, which Heartbeat would read as one long line");
             tell(Severity::Warning, ODD[1], message);
         }
         Returns::Remark(line) => {
-            let message = format!("line {line} of {name} has a CR within a remark: what follows it is remark, too");
+            let message = format!(
+                "line {line} of {name} has a carriage return inside a comment; the text after it is also \
+                 treated as a comment"
+            );
             tell(Severity::Warning, "carriage-return-in-remark", message);
         }
     }
-    // A key is signed with as it stands, by a Heartbeat too.
+    // Leave authkeys alone: Heartbeat uses a secret byte for byte, and so must Systole.
     if kind != FileKind::Authkeys && uncoloured(&mut text) {
-        let message = format!("{name} holds colour codes of a terminal, which Heartbeat would take for words");
+        let message = format!("{name} contains terminal colour codes, which Heartbeat cannot parse");
         tell(Severity::Warning, ODD[2], message);
     }
     if let Some(spaced) = spaced(&text, kind) {
@@ -53,16 +56,16 @@ pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnosti
     Some(SourceFile { path: file.path.clone(), text, mode: file.mode, uid: file.uid })
 }
 
-/// Findings that `--fix` answers by writing the file in the plain form.
+/// The diagnostic codes that `--fix` resolves by saving the normalised text.
 const ODD: [&str; 3] = ["saved-as-utf-16", "carriage-return-alone", "colour-codes"];
 
-/// Is the file saved in a way that other programs do not read?
+/// Returns whether the file has an encoding problem that other programs cannot handle.
 pub(crate) fn is_odd(found: &[Diagnostic], kind: FileKind) -> bool {
     found.iter().any(|d| d.file == kind && ODD.contains(&d.code))
 }
 
 impl Sources {
-    /// The files as they are read: UTF-8, plain blanks. One that is no text stays as it is.
+    /// Returns the normalised files. A file that is not text is left unchanged.
     #[must_use]
     pub fn plain(&self) -> Sources {
         let one = |file: &Result<SourceFile, _>, kind| match file {
@@ -77,48 +80,62 @@ impl Sources {
     }
 }
 
-/// The first line of a small file such as nodeinfo, however it was saved; nothing when that is empty.
+/// Returns the first line of a small file such as nodeinfo, in any supported encoding. `None` if the line is empty.
 pub fn first_line(bytes: &[u8]) -> Option<String> {
     Some(plain_text(bytes)?.lines().next()?.trim().to_owned()).filter(|line| !line.is_empty())
 }
 
-/// A small file beside the three, in whatever encoding and with whatever line ends it was saved.
+/// Decodes a small auxiliary file, normalising its encoding and line endings.
 pub fn plain_text(bytes: &[u8]) -> Option<String> {
     let mut text = decoded(bytes, FileKind::HaCf).ok()?;
     returns(&mut text, FileKind::HaCf);
     Some(String::from_utf8_lossy(&spaced(&text, FileKind::HaCf).unwrap_or(text)).into_owned())
 }
 
-/// `Err`: what it is instead, as the rest of a sentence.
-fn decoded(bytes: &[u8], kind: FileKind) -> Result<Zeroizing<Vec<u8>>, String> {
+/// The reason why a file cannot be read as text. The message follows the file name.
+#[derive(Debug, thiserror::Error)]
+enum EncodingError {
+    #[error("is {0}")]
+    OtherFormat(&'static str),
+    #[error("is saved as UTF-32")]
+    Utf32,
+    #[error("contains NUL bytes")]
+    NulBytes,
+    #[error("contains invalid UTF-16")]
+    InvalidUtf16,
+}
+
+/// Converts UTF-16 to UTF-8 and removes the byte order mark.
+fn decoded(bytes: &[u8], kind: FileKind) -> Result<Zeroizing<Vec<u8>>, EncodingError> {
     if let Some((_, what)) = FOREIGN.iter().find(|(mark, _)| bytes.starts_with(mark)) {
-        return Err(format!("is {what}"));
+        return Err(EncodingError::OtherFormat(what));
     }
     if bytes.starts_with(b"\xff\xfe\0\0") || bytes.starts_with(b"\0\0\xfe\xff") {
-        return Err("is saved as UTF-32".to_owned());
+        return Err(EncodingError::Utf32);
     }
     let Some(read) = utf16(bytes) else {
-        // In a remark they harm nobody, and a key may hold any byte.
+        // NUL bytes are harmless in comments, and a secret may contain any byte.
         let code = |line: &[u8]| line.iter().take_while(|byte| **byte != b'#').any(|byte| *byte == 0);
         if kind != FileKind::Authkeys && bytes.split(|byte| *byte == b'\n').any(code) {
-            return Err("holds zero bytes and is no text".to_owned());
+            return Err(EncodingError::NulBytes);
         }
         return Ok(Zeroizing::new(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes).to_vec()));
     };
     let units = bytes.chunks_exact(2).map(|pair| read([pair[0], pair[1]]));
-    // Big enough at once: a growing buffer would leave copies of keys behind.
+    // Allocate once: growing the buffer would leave copies of secrets in freed memory.
     let mut text = Zeroizing::new(Vec::with_capacity(bytes.len() * 2));
     for letter in char::decode_utf16(units).skip_while(|letter| *letter == Ok('\u{feff}')) {
-        let letter = letter.map_err(|_| "is saved as UTF-16, and damaged".to_owned())?;
+        let letter = letter.map_err(|_| EncodingError::InvalidUtf16)?;
         text.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
     }
     if bytes.len() % 2 == 1 || text.contains(&0) {
-        return Err("is saved as UTF-16, and damaged".to_owned());
+        return Err(EncodingError::InvalidUtf16);
     }
     Ok(text)
 }
 
-/// How the units of a file in UTF-16 are read, if it is one. Without a mark every second byte of plain words is zero.
+/// Detects UTF-16 and returns the decoder for its byte order. Without a byte order mark, ASCII text in UTF-16 is
+/// recognised by a zero in every second byte.
 fn utf16(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).take(200).filter(|byte| **byte == 0).count();
     let half = bytes.len().min(400) / 4;
@@ -132,16 +149,16 @@ fn utf16(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
     }
 }
 
-/// What was found of CRs that stand alone.
+/// The use of carriage returns that are not followed by a line feed.
 enum Returns {
     None,
-    /// They end lines.
+    /// They are line endings.
     Lines,
-    /// The lines end in LF, and one is within the remark of this line.
+    /// Lines end in LF, and the comment on this line contains a CR.
     Remark(usize),
 }
 
-/// Makes a CR that stands alone a line end. Where most lines end in LF, one within a remark or a key is a part of that.
+/// Converts each lone CR to LF. If most lines end in LF, a CR inside a comment or secret is kept.
 fn returns(text: &mut [u8], kind: FileKind) -> Returns {
     let is_alone = |at: usize| text[at] == b'\r' && text.get(at + 1).is_some_and(|next| !matches!(next, b'\r' | b'\n'));
     let alone = (0..text.len()).filter(|at| is_alone(*at)).count();
@@ -151,7 +168,7 @@ fn returns(text: &mut [u8], kind: FileKind) -> Returns {
         match (text[at], text.get(at + 1), text.get(at + 2)) {
             (b'\n', ..) => (line, remark) = (line + 1, false),
             (b'#', ..) => remark = true,
-            // Of `CR CR LF`, which some transfers make, the first is a blank.
+            // Some file transfers produce `CR CR LF`. Treat the first CR as a space.
             (b'\r', Some(b'\r'), Some(b'\n')) => text[at] = b' ',
             (b'\r', Some(b'\n'), _) => {}
             (b'\r', next, _) => {
@@ -169,7 +186,7 @@ fn returns(text: &mut [u8], kind: FileKind) -> Returns {
     found
 }
 
-/// Leaves out what a program writes to colour its words: ESC, a bracket, numbers, a letter. True when there was any.
+/// Removes ANSI colour sequences. Returns whether there were any.
 fn uncoloured(text: &mut Vec<u8>) -> bool {
     let (mut kept, mut at) = (0, 0);
     while at < text.len() {
@@ -190,8 +207,8 @@ fn uncoloured(text: &mut Vec<u8>) -> bool {
     found
 }
 
-/// Blanks of other writing systems and of web pages as plain ones, letters that nobody sees left out. Remarks stay as they
-/// are, and so do keys, subjects of mails and all words without such letters. Nothing when there is nothing to do.
+/// Replaces Unicode spaces with ASCII spaces and removes invisible characters, except in comments, secrets and mail
+/// subjects. Returns `None` if nothing changes.
 fn spaced(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
     if text.is_ascii() {
         return None;
@@ -232,15 +249,15 @@ fn spaced(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
     Some(out).filter(|out| out[..] != *text)
 }
 
-/// Is this letter in the middle of a value that may contain it, as the no-break space of `expect=Bienvenue !` is? `word` is what
-/// precedes it of its word, and `rest` is the rest of the line.
+/// Returns whether `letter` is inside a free-text value, like the no-break space in `expect=Bienvenue !`. `word` is the
+/// start of the current word, and `rest` is the remainder of the line.
 fn is_within_free_text(word: &[u8], letter: Option<char>, rest: &[u8]) -> bool {
     let is_blank = |letter: Option<char>| letter.is_none_or(char::is_whitespace);
     let is_path = word.starts_with(b"check=") || word.starts_with(b"follow=");
     if !(word.starts_with(b"expect=") || is_path && is_blank(letter)) {
         return false;
     }
-    // A setting's name is shorter than this.
+    // A lookahead of 32 bytes covers the name of any setting.
     let next = letters(&rest[..rest.len().min(32)]).map(|(letter, _)| letter);
     let next: String = next.take_while(|letter| !is_blank(*letter)).flatten().collect();
     !next.is_empty() && !next.starts_with('#') && crate::tokens::name_and_value(&next).is_none()
@@ -249,7 +266,7 @@ fn is_within_free_text(word: &[u8], letter: Option<char>, rest: &[u8]) -> bool {
 /// The no-break space of Latin-1 and its relatives.
 const LATIN_BLANK: u8 = 0xa0;
 
-/// Letters, and bytes that are none in UTF-8.
+/// Yields each character as `(Some(char), 0)`, and each invalid UTF-8 byte as `(None, byte)`.
 fn letters(code: &[u8]) -> impl Iterator<Item = (Option<char>, u8)> {
     code.utf8_chunks().flat_map(|chunk| {
         let valid = chunk.valid().chars().map(|letter| (Some(letter), 0));

@@ -1,5 +1,4 @@
-//! The third voice of ha.cf: whether it fits the nodes and the times, and what a witness machine needs of the files.
-//! Not here: the line itself (extension/witness.rs).
+//! Validates the quorum configuration, and reads the settings that a witness host needs.
 
 use crate::authkeys::AuthKeys;
 use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
@@ -12,10 +11,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_core::{GroupId, NodeName, Third, ThirdVoice, Timing};
 
-/// With less, a busy moment of one voice costs the holder its lease.
+/// With a shorter deadtime, a brief delay on one voter costs the active node its lease.
 const DEADTIME_MIN: Duration = Duration::from_secs(1);
 
-/// What a witness machine does for one pair.
+/// The settings with which a witness host serves one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duty {
     pub name: NodeName,
@@ -25,7 +24,7 @@ pub struct Duty {
 }
 
 impl Duty {
-    /// Do these files name this machine as their witness?
+    /// Returns whether the configuration names this host as its witness.
     pub fn is_of(sources: &Sources, around: &Surroundings) -> bool {
         let Some(file) = main_file(sources, &mut Vec::new()) else { return false };
         let Some(Witness::Machine { name, .. }) = file.witness.map(|witness| witness.value) else { return false };
@@ -34,13 +33,13 @@ impl Duty {
         own == Some(&name) && names.iter().filter(|other| **other == name).count() == 1
     }
 
-    /// Could a frame be of either pair?
+    /// Returns whether two clusters share a node name and a key, so that their frames cannot be told apart.
     pub fn is_twin_of(&self, other: &Duty) -> bool {
         self.nodes.iter().any(|node| other.nodes.contains(node))
             && self.authkeys.keys.iter().any(|key| other.authkeys.keys.contains(key))
     }
 
-    /// Reads ha.cf and authkeys. Services, interfaces and serial ports of the nodes need not be on this machine.
+    /// Parses ha.cf and authkeys. The nodes' services, interfaces and serial ports need not exist on this host.
     ///
     /// # Errors
     /// The errors of the two files.
@@ -57,8 +56,10 @@ impl Duty {
                 Ok(Duty { name, nodes, port: port.unwrap_or(file.port), authkeys })
             }
             _ => {
-                let (path, message) =
-                    (sources::path_of(&sources.ha_cf), "ha.cf must name two nodes, and a machine as witness");
+                let (path, message) = (
+                    sources::path_of(&sources.ha_cf),
+                    "to run as a witness, ha.cf must define two nodes and a witness host",
+                );
                 let diagnostic = Diagnostic::of_file(Severity::Error, "no-witness", FileKind::HaCf, path, message);
                 Err(vec![diagnostic.suggest("#@ witness NAME")])
             }
@@ -72,12 +73,12 @@ fn main_file(sources: &Sources, found: &mut Vec<Diagnostic>) -> Option<HaCf> {
     Some(ha_cf::parse(page, &Surroundings::default(), found))
 }
 
-/// Tells what does not fit.
+/// Checks the witness against the number of nodes and the deadtime.
 pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: Option<&Timing>, found: &mut Vec<Diagnostic>) {
     if let [_, _, _, fourth, ..] = &file.nodes[..] {
-        let message = "the cluster has more than three nodes: nobody takes over from one that falls silent";
-        let diagnostic = page.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("one too many");
-        found.push(diagnostic.note("services move when somebody asks for it, or when a node ends in good order"));
+        let message = "automatic failover supports at most three nodes";
+        let diagnostic = page.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("fourth node");
+        found.push(diagnostic.note("groups move only on an operator's command, or when a node shuts down cleanly"));
     }
     let error = |span, message: String| page.at(Severity::Error, "bad-witness", span, message);
     let place = match (&file.witness, &file.nodes[..]) {
@@ -85,30 +86,35 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: Option<&Timing>, found:
         (None, _) | (_, []) => return,
         (Some(witness), [one, other]) => {
             if matches!(&witness.value, Witness::Machine { name, .. } if [&one.value, &other.value].contains(&name)) {
-                let diagnostic = error(&witness.span, "a node cannot be its own witness".to_owned());
-                found.push(diagnostic.label("name a third machine, and none that runs on one of the two"));
+                let diagnostic = error(&witness.span, "a cluster node cannot also be the witness".to_owned());
+                found.push(diagnostic.label("use a third host that is not a VM or container on either node"));
             }
             &witness.span
         }
         (Some(witness), nodes) => {
-            let diagnostic =
-                error(&witness.span, format!("a witness is for two nodes, and ha.cf names {}", nodes.len()));
+            let diagnostic = error(
+                &witness.span,
+                format!("a witness requires exactly two nodes, but ha.cf defines {}", nodes.len()),
+            );
             return found.push(diagnostic.label(if nodes.len() == 3 {
-                "the third node is the third voice"
+                "remove this line; three nodes have a quorum without a witness"
             } else {
-                "remove this"
+                "remove this line"
             }));
         }
     };
     if let Some(timing) = timing.filter(|timing| timing.deadtime() < DEADTIME_MIN) {
-        let lease = duration::show(timing.lease());
-        let message = format!("with a third voice, a holder that gets no answer for {lease} stops its services");
+        let lease = duration::with_unit(timing.lease());
+        let message =
+            format!("with this deadtime, the active node stops its services after only {lease} without quorum");
         let diagnostic = page.at(Severity::Warning, "short-lease", place, message);
-        found.push(diagnostic.label("this deadtime leaves little time").suggest("#@ profile default"));
+        found.push(
+            diagnostic.label("quorum needs a deadtime of at least 1 s to be reliable").suggest("#@ profile default"),
+        );
     }
 }
 
-/// Warns of a witness on one of the nodes, as far as that shows without a name service.
+/// Warns about a witness that runs on a cluster node, as far as this is visible without DNS.
 pub(crate) fn check_host(
     page: Page<'_>,
     file: &HaCf,
@@ -121,7 +127,7 @@ pub(crate) fn check_host(
     let mut nodes = file.nodes.iter().map(|node| &node.value);
     let node =
         nodes.find(|node| witness.value.fails_with(node, if Some(*node) == me { &own } else { &[] }, literal))?;
-    // A machine with the name of a node is an error already.
+    // A witness with the name of a node is already reported as an error.
     let is_error = matches!(&witness.value, Witness::Machine { name, .. } if name == node);
     (!is_error).then(|| page.at(Severity::Warning, "witness-on-node", &witness.span, witness.value.explain_host(node)))
 }

@@ -1,17 +1,16 @@
-//! The times of ha.cf to one consistent `Timing` and `deadping`, with Heartbeat's defaults.
-//! Not here: the rules themselves (systole-core, timing.rs).
+//! Combines the timeouts of ha.cf with the profile and Heartbeat's defaults, and checks that they are consistent.
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::duration::show;
+use crate::duration::{show, with_unit};
 use crate::ha_cf::HaCf;
 use std::time::Duration;
 use systole_core::{Timing, TimingError};
 
-/// All faults in one run: after each one the value is repaired and the rest is looked at.
-/// Nothing comes back only when a value is missing that no repair gives.
+/// Builds the timing. Each invalid value is reported and replaced by a valid one, so that one run finds all errors.
+/// Returns `None` only if that does not produce a valid timing.
 pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
     let of_profile = |name: &str| file.profile.as_ref().and_then(|profile| profile.value.time(name));
-    // A line of its own goes before the profile.
+    // An explicit directive overrides the profile.
     let own = |name: &str| file.times.get(name).map(|t| t.value);
     let whole = |name: &str| own(name).or_else(|| of_profile(name));
     if let (Some(keepalive), Some(warntime), Some(deadtime), Some(initdead)) =
@@ -20,7 +19,7 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) ->
     {
         return Some(timing);
     }
-    // Where the rest of the profile does not fit to a deadtime of its own, it follows from that, as without a profile.
+    // If an explicit deadtime conflicts with the profile, derive warntime and initdead from it, as without a profile.
     let follows = |name: &str| matches!(name, "warntime" | "initdead") && own("deadtime").is_some();
     let given = |name: &str| own(name).or_else(|| of_profile(name).filter(|_| !follows(name)));
     let mut keepalive = given("keepalive").unwrap_or(Duration::from_secs(1));
@@ -35,10 +34,13 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) ->
         let (name, repaired, why) = match error {
             TimingError::KeepaliveZero => {
                 keepalive = Duration::from_secs(1).min(deadtime / 5).max(Duration::from_millis(1));
-                ("keepalive", keepalive, "it is the time between two beats".to_owned())
+                ("keepalive", keepalive, "keepalive is the interval between heartbeats".to_owned())
             }
             TimingError::DeadtimeTooSmall => {
-                let why = format!("keepalive is {}, and one lost beat must not be a dead node", show(keepalive));
+                let why = format!(
+                    "keepalive is {}, so a single lost heartbeat would declare the node dead",
+                    with_unit(keepalive)
+                );
                 deadtime = keepalive.saturating_mul(5);
                 if given("warntime").is_none() {
                     warntime = deadtime / 2;
@@ -48,7 +50,7 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) ->
                 }
                 ("deadtime", deadtime, why)
             }
-            // Heartbeat starts with it.
+            // Only a warning, because Heartbeat accepts this.
             TimingError::WarntimeAboveDeadtime => {
                 warntime = deadtime;
                 found.push(late_warning(page, file, deadtime));
@@ -56,7 +58,7 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) ->
             }
             TimingError::InitdeadBelowDeadtime => {
                 initdead = default_initdead(deadtime);
-                ("initdead", initdead, format!("deadtime is {}", show(deadtime)))
+                ("initdead", initdead, format!("deadtime is {}", with_unit(deadtime)))
             }
         };
         found.push(report(page, file, error, (name, repaired, why)));
@@ -74,31 +76,39 @@ pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
     Timing::new(timing.keepalive(), warntime, deadtime, initdead).ok().filter(|former| former != timing)
 }
 
-/// A warning that would come after the node is dead, so never.
+/// Builds the warning for a warntime above deadtime, which would never trigger.
 fn late_warning(page: Page<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
-    let deadtime_text = show(deadtime);
-    let message = format!("no warning comes before a node is dead: warntime is above the deadtime of {deadtime_text}");
+    let deadtime_text = with_unit(deadtime);
+    let message = format!("warntime is longer than the deadtime of {deadtime_text}");
     let line = format!("warntime {}", show(deadtime / 2));
     let place = file.times.get("warntime").or_else(|| file.times.get("deadtime"));
     match place {
-        Some(time) => page.at(Severity::Warning, "timing", &time.span, message).label("a late beat is not told"),
+        Some(time) => {
+            page.at(Severity::Warning, "timing", &time.span, message).label("late heartbeats are never logged")
+        }
         None => Diagnostic::of_file(Severity::Warning, "timing", page.file, page.path, message),
     }
     .suggest(line)
 }
 
-/// `deadping`, or deadtime when it is not given. One that is too small is an error; what comes back is then of no use.
+/// Returns `deadping`, which defaults to deadtime. A value that is too small is reported as an error and returned
+/// unchanged.
 pub(crate) fn deadping(page: Page<'_>, file: &HaCf, timing: &Timing, found: &mut Vec<Diagnostic>) -> Duration {
     let Some(given) = file.times.get("deadping") else { return timing.deadtime() };
     let keepalive = timing.keepalive();
     if given.value <= keepalive.saturating_mul(2) {
         let repaired = show(timing.deadtime());
         let message = "deadping must be more than twice keepalive";
-        let label = format!("keepalive is {}, and one lost ping must not be a dead node", show(keepalive));
+        let label =
+            format!("keepalive is {}, so a single lost ping would declare the ping node dead", with_unit(keepalive));
         let diagnostic = page.at(Severity::Error, "timing", &given.span, message).label(label);
         let edits = vec![(given.span.clone(), repaired.clone())];
         let was = page.word(&given.span);
-        found.push(page.fixed(diagnostic, edits, format!("deadping {was} became {repaired}, as deadtime")));
+        found.push(page.fixed(
+            diagnostic,
+            edits,
+            format!("deadping {was} was changed to {repaired}, to match deadtime"),
+        ));
     }
     given.value
 }
@@ -110,7 +120,7 @@ fn report(
     (name, repaired, why): (&str, Duration, String),
 ) -> Diagnostic {
     let line = format!("{name} {}", show(repaired));
-    // The value that is too small may be a default; then the line that made it so is the place.
+    // If the invalid value is a default, point at the directive that conflicts with it.
     let place = file.times.get(name).or_else(|| file.times.get("keepalive")).or_else(|| file.times.get("deadtime"));
     let Some(time) = place else {
         return Diagnostic::of_file(Severity::Error, "timing", page.file, page.path, error.to_string())
@@ -122,10 +132,10 @@ fn report(
         page.fixed(
             diagnostic,
             vec![(time.span.clone(), show(repaired))],
-            format!("{name} {} became {}", page.word(&time.span), show(repaired)),
+            format!("{name} {} was changed to {}", page.word(&time.span), show(repaired)),
         )
     } else {
-        diagnostic.note(format!("{name} is not given; its default does not fit")).suggest(line)
+        diagnostic.note(format!("{name} is not set, and its default conflicts with this value")).suggest(line)
     }
 }
 

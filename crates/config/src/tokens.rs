@@ -1,6 +1,6 @@
-//! The tokenizer of `#@` lines, for all three files. Blanks separate tokens, and a `#` that begins a token begins a comment. Quotes
-//! enclose a whole token or the value of `NAME=VALUE`. A comma may follow a token. Anywhere else these characters are text.
-//! Not here: no-break spaces, which are blanks by now (text.rs); what the words mean (extension.rs, authkeys/accept.rs).
+//! Tokenises the `#@` lines of all three files. Whitespace separates tokens, and a `#` at the start of a token starts a
+//! comment. Quotes enclose a whole token or the value of `NAME=VALUE`. A comma may follow a token. Anywhere else these
+//! characters are literal. No-break spaces have already been normalised.
 
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::words::{Line, Word, printable};
@@ -11,20 +11,20 @@ const BLANKS: [char; 2] = [' ', '\t'];
 /// A `#@` line.
 #[derive(Debug)]
 pub(crate) struct ExtensionLine {
-    /// Where `#@` stands.
+    /// The span of `#@`.
     pub marker: Range<usize>,
     /// `#@?`: a version that does not understand the line skips it.
     pub optional: bool,
     pub tokens: Vec<Token>,
-    /// From its `#` on; empty if there is none.
+    /// The trailing comment including its `#`, or empty.
     pub comment: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Token {
-    /// The text without enclosing quotes and without a comma behind it. The span covers `raw`.
+    /// The text without enclosing quotes or a trailing comma. The span covers `raw`.
     pub word: Word,
-    /// As written, for values in which a comma or a quote can be meant.
+    /// The text as written, for values in which a comma or quote may be intentional.
     pub raw: String,
     pub quotes: Quotes,
 }
@@ -33,23 +33,26 @@ pub(crate) struct Token {
 pub(crate) enum Quotes {
     None,
     Plain,
-    /// Those of a word processor.
+    /// Curly quotes or guillemets, as inserted by a word processor.
     Typographic,
     /// An opening quote without its partner. It stays in the text.
     Unclosed,
 }
 
 impl Token {
+    /// Returns whether the token was written with a trailing comma.
     pub fn ends_in_comma(&self) -> bool {
         self.raw.ends_with(',')
     }
 
+    /// Returns whether the value was enclosed in a matching pair of quotes.
     pub fn is_quoted(&self) -> bool {
         matches!(self.quotes, Quotes::Plain | Quotes::Typographic)
     }
 }
 
 impl ExtensionLine {
+    /// Tokenises the line, or returns `None` if it is not a `#@` line.
     pub fn of(line: Line<'_>) -> Option<ExtensionLine> {
         let (start, bytes) = line.extension()?;
         let text = printable(bytes);
@@ -69,17 +72,19 @@ impl ExtensionLine {
         Some(ExtensionLine { marker: start - 2..start, optional, tokens, comment: rest.to_owned() })
     }
 
+    /// Returns the values of all tokens.
     pub fn words(&self) -> Vec<Word> {
         self.tokens.iter().map(|token| token.word.clone()).collect()
     }
 
-    /// Runs the parser of the line. After `#@?` its errors are warnings: the value may be that of another version.
+    /// Runs `parser` on the line. After `#@?`, errors become warnings, because the value may be valid in another
+    /// version.
     pub fn parse<T>(&self, found: &mut Vec<Diagnostic>, parser: impl FnOnce(&mut Vec<Diagnostic>) -> T) -> T {
         let before = found.len();
         let parsed = parser(found);
         for error in found[before..].iter_mut().filter(|found| self.optional && found.severity == Severity::Error) {
             error.severity = Severity::Warning;
-            error.notes.push("this has no effect: `#@?` asks to skip what is not understood".to_owned());
+            error.notes.push("this setting is ignored, because `#@?` marks it as optional".to_owned());
         }
         parsed
     }
@@ -92,7 +97,7 @@ pub(crate) fn name_and_value(text: &str) -> Option<(&str, &str)> {
     Some((name, rest.strip_prefix('=')?)).filter(|_| !name.is_empty())
 }
 
-/// The first token of `text` as it is written, and as it is meant.
+/// Returns the first token of `text`: its raw form, its value, and how it was quoted.
 fn first_token(text: &str) -> (&str, String, Quotes) {
     let bare = up_to_blank(text);
     let literal = |quotes| (bare, bare.trim_end_matches(',').to_owned(), quotes);
@@ -104,7 +109,7 @@ fn first_token(text: &str) -> (&str, String, Quotes) {
         Some('“' | '”' | '„') => (&['“', '”'], Quotes::Typographic),
         Some('‘' | '’' | '‚') => (&['‘', '’'], Quotes::Typographic),
         Some('«') => (&['»'], Quotes::Typographic),
-        // A password may begin with this one, so it never reaches into the next word.
+        // A password may start with `»`, so treat it as a quote only if it closes within the same word.
         Some('»') if bare.contains('«') => (&['«'], Quotes::Typographic),
         _ => return literal(Quotes::None),
     };
@@ -115,7 +120,7 @@ fn first_token(text: &str) -> (&str, String, Quotes) {
             (&text[..text.len() - behind.len() + tail.len()], format!("{name}{inside}"), quotes)
         }
         _ if inside.contains(BLANKS) => literal(Quotes::Unclosed),
-        // `expect="output":false`
+        // The quotes are part of the value, as in `expect="output":false`.
         _ => literal(Quotes::None),
     }
 }

@@ -1,5 +1,5 @@
-//! Quotes and dashes that a word processor or a web page put in the place of plain ones, or around a value.
-//! Only words that are not understood are looked at: in a remark, a path or the subject of a mail they may be right.
+//! Explains errors caused by quotes or typographic dashes pasted from a word processor or web page. Only words that
+//! already have an error are examined, because such characters are valid in comments, paths and mail subjects.
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
 
@@ -8,14 +8,14 @@ const QUOTES: [char; 14] = [
     '\u{201f}', '\u{ab}', '\u{bb}',
 ];
 
-/// The word without them, if it has any.
+/// Strips quotes and converts dashes to ASCII. Returns `None` if the word has neither.
 fn plain(word: &str) -> Option<String> {
     let dash = |letter: char| if matches!(letter, '\u{2010}'..='\u{2015}' | '\u{2212}') { '-' } else { letter };
     let plain: String = word.trim_matches(QUOTES).chars().map(dash).collect();
     Some(plain).filter(|plain| plain != word && !plain.is_empty() && !plain.contains(QUOTES))
 }
 
-/// Names the cause under a faulty word, and mends it.
+/// Adds an explanation and a fix if quotes or dashes caused the error.
 pub(crate) fn explain(page: Page<'_>, diagnostic: Diagnostic) -> Diagnostic {
     let Some(place) = diagnostic.place.as_ref().filter(|_| diagnostic.severity == Severity::Error) else {
         return diagnostic;
@@ -23,7 +23,7 @@ pub(crate) fn explain(page: Page<'_>, diagnostic: Diagnostic) -> Diagnostic {
     let marked = place.text.get(place.marked.clone()).filter(|text| !text.contains(char::is_whitespace));
     let Some(plain) = marked.and_then(plain) else { return diagnostic };
     let span = place.span.clone();
-    let note = format!("no quotes are needed here, and a dash is a plain `-`: write `{plain}`");
+    let note = format!("remove quotes and typographic dashes: use `{plain}`");
     page.renamed(diagnostic.note(note), &span, &plain)
 }
 

@@ -1,5 +1,5 @@
-//! How services are watched: the `#@` words `monitor`, `timeout`, `start`, `stop`, `retries`, `check`, `expect`,
-//! `stop-fail`, `warm`, `alone` and `follow`, as values. Not here: their place in the files (extension/services.rs), the watching (hands).
+//! The types and value parsers of service options: `monitor`, `timeout`, `start`, `stop`, `retries`, `check`, `expect`,
+//! `stop-fail`, `warm`, `alone` and `follow`.
 
 use crate::duration;
 use serde::{Deserialize, Serialize};
@@ -8,27 +8,27 @@ use std::path::PathBuf;
 use std::time::Duration;
 use systole_core::Retries;
 
-/// What is said about one resource, or in ha.cf about all; what is not said is `None`.
+/// The options of one resource, or the defaults from ha.cf. Unset options are `None`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Watching {
     pub monitor: Option<Monitor>,
-    /// How long a check may take.
+    /// The timeout of one health check.
     pub timeout: Option<Duration>,
     pub start: Option<Duration>,
     pub stop: Option<Duration>,
     pub stop_fail: Option<StopFail>,
     pub check: Option<Check>,
     pub expect: Option<Expect>,
-    /// It runs on every node that may take its group.
+    /// The service runs on every node that may run its group.
     pub warm: Option<bool>,
-    /// A copy goes on alone by the silence of the other node.
+    /// The replica may run standalone whenever the peer is unreachable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alone: Option<bool>,
 }
 
 impl Watching {
-    /// What is said here, and otherwise there.
+    /// Fills unset options from the defaults in `usual`.
     #[must_use]
     pub fn or(&self, usual: &Watching) -> Watching {
         Watching {
@@ -45,7 +45,7 @@ impl Watching {
     }
 }
 
-/// `monitor=15s`, `monitor=off`.
+/// The health check interval: `monitor=15s` or `monitor=off`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Monitor {
@@ -53,46 +53,46 @@ pub enum Monitor {
     Off,
 }
 
-/// What follows when something cannot be stopped, not even by force.
+/// The policy for a resource that cannot be stopped, even by force.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StopFail {
     /// The group is blocked, and no node may take it.
     #[default]
     Block,
-    /// It counts as stopped.
+    /// The resource is treated as stopped.
     Ignore,
 }
 
-/// By what a service is judged.
+/// A health check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Check {
     Http(Url),
-    /// Somebody there speaks TLS; what is on the page cannot be seen.
+    /// The server must respond with TLS. The HTTP response is not checked.
     Https(Url),
     Tcp {
         host: String,
         port: u16,
     },
-    /// Its process or unit alone.
+    /// Only the service's process or unit is checked.
     Unit,
     /// A process of this name, or with this path, exists.
     Proc(String),
-    /// This program ends with 0.
+    /// This program must exit with status 0.
     Cmd(PathBuf),
 }
 
-/// Where a page is.
+/// The host, port and path of a health check URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Url {
-    /// A name or an address; brackets taken off.
+    /// A host name or IP address, without brackets.
     pub host: String,
     pub port: u16,
     pub path: String,
 }
 
-/// What a page must be.
+/// The expected HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Expect {
@@ -123,57 +123,92 @@ fn bracketed(host: &str) -> String {
     if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
 }
 
-/// Why a value is none; the text is the label under it.
-pub(crate) type Bad = String;
+/// The reason why the value of a service setting is invalid. The message is shown as the label under the value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SettingError {
+    #[error(transparent)]
+    Time(#[from] duration::TimeError),
+    #[error("the duration must be greater than zero")]
+    ZeroTime,
+    #[error("{0}; expected a duration such as 10s, or off")]
+    Interval(Box<SettingError>),
+    #[error("expected RESTARTS/PERIOD, such as 3/10m")]
+    Retries,
+    #[error("{0}; expected RESTARTS/PERIOD, such as 3/10m")]
+    RetryPeriod(Box<SettingError>),
+    #[error("at most 1000 restarts are allowed")]
+    TooManyRetries,
+    #[error("rebooting after a failed stop is not supported, even with a watchdog; use block or ignore")]
+    ResetUnsupported,
+    #[error("expected one of: {}", .0.join(", "))]
+    NotOneOf(&'static [&'static str]),
+    #[error("expected a host and a port, such as tcp://192.168.1.236:3306")]
+    TcpAddress,
+    #[error("expected the name of a process, such as proc=mysqld")]
+    NoProcess,
+    #[error("expected the absolute path of a program, such as cmd=/usr/local/bin/health-check")]
+    RelativeProgram,
+    #[error("`follow=` does not support https; query the URL from a script: follow=cmd=/PATH")]
+    FollowHttps,
+    #[error("credentials in the URL are not supported; use a script that logs in: cmd=/PATH")]
+    Credentials,
+    #[error("the IPv6 address has no closing bracket")]
+    UnclosedBracket,
+    #[error("put the IPv6 address in brackets: [{address}]")]
+    NoBrackets { address: String },
+    #[error("the host is missing")]
+    NoHost,
+    #[error("the port must be between 1 and 65535")]
+    Port,
+    #[error("expected an HTTP status such as 200, or text to find in the response")]
+    EmptyExpect,
+    #[error("an HTTP status must be between 100 and 599")]
+    HttpStatus,
+}
 
-pub(crate) fn monitor(text: &str) -> Result<Monitor, Bad> {
+pub(crate) fn monitor(text: &str) -> Result<Monitor, SettingError> {
     if text == "off" {
         return Ok(Monitor::Off);
     }
-    time(text).map(Monitor::Every).map_err(|why| format!("{why}; a time as 10s, or off"))
+    time(text).map(Monitor::Every).map_err(|why| SettingError::Interval(why.into()))
 }
 
-/// Above zero.
-pub(crate) fn time(text: &str) -> Result<Duration, Bad> {
-    match duration::parse(text) {
-        Ok(Duration::ZERO) => Err("this must be above zero".into()),
-        Ok(time) => Ok(time),
-        Err(why) => Err(why.to_string()),
+/// Parses a non-zero duration.
+pub(crate) fn time(text: &str) -> Result<Duration, SettingError> {
+    match duration::parse(text)? {
+        Duration::ZERO => Err(SettingError::ZeroTime),
+        time => Ok(time),
     }
 }
 
-/// `3/10m`.
-pub(crate) fn retries(text: &str) -> Result<Retries, Bad> {
-    let form = "a number of restarts within a time, as 3/10m";
-    let (count, within) = text.split_once('/').ok_or(form)?;
-    let count: u32 = count.parse().map_err(|_| form)?;
+/// Parses a restart limit such as `3/10m`.
+pub(crate) fn retries(text: &str) -> Result<Retries, SettingError> {
+    let (count, within) = text.split_once('/').ok_or(SettingError::Retries)?;
+    let count: u32 = count.parse().map_err(|_| SettingError::Retries)?;
     if count > 1000 {
-        return Err("more than 1000 restarts are no limit".into());
+        return Err(SettingError::TooManyRetries);
     }
-    Ok(Retries { count, within: time(within).map_err(|why| format!("{why}; {form}"))? })
+    Ok(Retries { count, within: time(within).map_err(|why| SettingError::RetryPeriod(why.into()))? })
 }
 
-pub(crate) fn stop_fail(text: &str) -> Result<StopFail, Bad> {
+pub(crate) fn stop_fail(text: &str) -> Result<StopFail, SettingError> {
     match text {
         "block" => Ok(StopFail::Block),
         "ignore" => Ok(StopFail::Ignore),
-        "reset" => {
-            Err("this version restarts no machine whose stop failed, also not by its watchdog; one of: block, ignore"
-                .into())
-        }
-        _ => Err("one of: block, ignore".into()),
+        "reset" => Err(SettingError::ResetUnsupported),
+        _ => Err(SettingError::NotOneOf(&["block", "ignore"])),
     }
 }
 
-pub(crate) fn yes_or_no(text: &str) -> Result<bool, Bad> {
+pub(crate) fn yes_or_no(text: &str) -> Result<bool, SettingError> {
     match text {
         "yes" => Ok(true),
         "no" => Ok(false),
-        _ => Err("one of: yes, no".into()),
+        _ => Err(SettingError::NotOneOf(&["yes", "no"])),
     }
 }
 
-pub(crate) fn check(text: &str) -> Result<Check, Bad> {
+pub(crate) fn check(text: &str) -> Result<Check, SettingError> {
     if let Some(rest) = behind_scheme(text, "http") {
         return url(rest, 80).map(Check::Http);
     }
@@ -183,7 +218,7 @@ pub(crate) fn check(text: &str) -> Result<Check, Bad> {
     if let Some(rest) = behind_scheme(text, "tcp") {
         let Url { host, port, path } = url(rest, 0)?;
         if port == 0 || path != "/" || rest.ends_with('/') {
-            return Err("a host and a port, as tcp://192.168.1.236:3306".into());
+            return Err(SettingError::TcpAddress);
         }
         return Ok(Check::Tcp { host, port });
     }
@@ -191,9 +226,16 @@ pub(crate) fn check(text: &str) -> Result<Check, Bad> {
         None if text == "unit" => Ok(Check::Unit),
         Some(("proc", name)) if !name.is_empty() => Ok(Check::Proc(name.to_owned())),
         Some(("cmd", path)) if path.starts_with('/') => Ok(Check::Cmd(path.into())),
-        Some(("proc", _)) => Err("the name of a process is missing, as proc=mysqld".into()),
-        Some(("cmd", _)) => Err("the path of a program, as cmd=/usr/local/bin/is-well".into()),
-        _ => Err("one of: http://HOST/PATH, https://HOST/PATH, tcp://HOST:PORT, unit, proc=NAME, cmd=/PATH".into()),
+        Some(("proc", _)) => Err(SettingError::NoProcess),
+        Some(("cmd", _)) => Err(SettingError::RelativeProgram),
+        _ => Err(SettingError::NotOneOf(&[
+            "http://HOST/PATH",
+            "https://HOST/PATH",
+            "tcp://HOST:PORT",
+            "unit",
+            "proc=NAME",
+            "cmd=/PATH",
+        ])),
     }
 }
 
@@ -201,55 +243,53 @@ fn behind_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
     text.split_once("://").filter(|(written, _)| written.eq_ignore_ascii_case(scheme)).map(|(_, rest)| rest)
 }
 
-/// What says whether this node leads.
-pub(crate) fn follow(text: &str) -> Result<Check, Bad> {
+/// Parses `follow=`: the check that determines whether this node is the leader.
+pub(crate) fn follow(text: &str) -> Result<Check, SettingError> {
     match check(text) {
-        Ok(Check::Https(_)) => {
-            Err("a page behind TLS cannot be read here; a program that asks it can: follow=cmd=/PATH".into())
-        }
+        Ok(Check::Https(_)) => Err(SettingError::FollowHttps),
         Ok(found @ (Check::Http(_) | Check::Cmd(_))) => Ok(found),
         Err(why) if behind_scheme(text, "http").is_some() || text.starts_with("cmd=") => Err(why),
-        _ => Err("one of: http://127.0.0.1:PORT/PATH, cmd=/PATH".into()),
+        _ => Err(SettingError::NotOneOf(&["http://127.0.0.1:PORT/PATH", "cmd=/PATH"])),
     }
 }
 
-/// `usual`: the port where none is written; 0 for none.
-fn url(rest: &str, usual: u16) -> Result<Url, Bad> {
+/// Parses a URL after its scheme. `usual` is the default port, or 0 if there is none.
+fn url(rest: &str, usual: u16) -> Result<Url, SettingError> {
     let (place, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
     if place.rsplit_once('@').is_some_and(|(login, _)| login.contains(':')) {
-        return Err("a user and a password cannot be sent; use a program that logs in: cmd=/PATH".into());
+        return Err(SettingError::Credentials);
     }
     let (host, port) = match place.strip_prefix('[') {
         Some(inner) => {
-            let (host, after) = inner.split_once(']').ok_or("the closing bracket of the address is missing")?;
+            let (host, after) = inner.split_once(']').ok_or(SettingError::UnclosedBracket)?;
             (host, after.strip_prefix(':'))
         }
         None => match place.rsplit_once(':') {
             Some((host, _)) if host.contains(':') => {
-                return Err(format!("write the address in brackets, as [{place}]"));
+                return Err(SettingError::NoBrackets { address: place.to_owned() });
             }
             Some((host, port)) => (host, Some(port)),
             None => (place, None),
         },
     };
     if host.is_empty() {
-        return Err("the host is missing".into());
+        return Err(SettingError::NoHost);
     }
     let port = match port {
         None => usual,
-        Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or("a port is a number from 1 to 65535")?,
+        Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or(SettingError::Port)?,
     };
     Ok(Url { host: host.to_owned(), port, path: path.to_owned() })
 }
 
-/// A status, as `200`, or a word of the page.
-pub(crate) fn expect(text: &str) -> Result<Expect, Bad> {
+/// Parses `expect=`: an HTTP status such as `200`, or text to find in the response.
+pub(crate) fn expect(text: &str) -> Result<Expect, SettingError> {
     if text.is_empty() {
-        return Err("a status as 200, or a word of the page".into());
+        return Err(SettingError::EmptyExpect);
     }
     if text.bytes().all(|b| b.is_ascii_digit()) {
         let status = text.parse().ok().filter(|status| (100..600).contains(status));
-        return status.map(Expect::Status).ok_or_else(|| "a status is from 100 to 599".into());
+        return status.map(Expect::Status).ok_or(SettingError::HttpStatus);
     }
     Ok(Expect::Text(text.to_owned()))
 }

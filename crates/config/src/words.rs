@@ -1,21 +1,21 @@
-//! Text to lines and words, each with its place in the file. The lowest layer of all three parsers. They are written by hand,
-//! because the errors are the product: all faults in one run, each at its place, and `--fix` leaves comments and blanks alone.
-//! Not here: what a word means.
+//! Splits text into lines and words with file offsets; the lowest layer of all three parsers. They use no parser
+//! library, because they must report every error with its position in one run, and `--fix` must preserve comments and
+//! whitespace.
 
 use std::ops::Range;
 
-/// One physical line without its line end. CR and LF end a line.
+/// A physical line, without its line ending.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Line<'a> {
     /// Offset of the first byte in the file.
     pub start: usize,
     pub bytes: &'a [u8],
-    /// It ended in CR LF.
+    /// The line ended in CR LF.
     pub carriage_return: bool,
 }
 
 impl<'a> Line<'a> {
-    /// Offset behind the last byte.
+    /// Returns the file offset just after the last byte.
     pub fn end(&self) -> usize {
         self.start + self.bytes.len()
     }
@@ -32,12 +32,12 @@ impl<'a> Line<'a> {
         Some((self.start + at, self.bytes.get(at..).unwrap_or_default()))
     }
 
-    /// Nothing but a comment.
+    /// Returns whether the whole line is a comment.
     pub fn is_comment(&self) -> bool {
         self.bytes.trim_ascii_start().first() == Some(&b'#')
     }
 
-    /// `#@ ...`: the text behind `#@` and its offset.
+    /// For a `#@` line, returns the offset and text after the marker.
     pub fn extension(&self) -> Option<(usize, &'a [u8])> {
         let (at, comment) = self.comment()?;
         let rest = comment.strip_prefix(b"#@")?;
@@ -63,7 +63,7 @@ pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = Line<'_>> {
     })
 }
 
-/// One word; byte `i` of `text` stands at `span.start + i` of the file.
+/// A word. Byte `i` of `text` is at offset `span.start + i` in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Word {
     /// Unprintable bytes are shown as `?`, see [`printable`].
@@ -105,13 +105,13 @@ pub(crate) fn words(bytes: &[u8], start: usize, separator: fn(u8) -> bool) -> Ve
     found
 }
 
-/// The bytes as text of the same length: what is no UTF-8 or controls a terminal becomes `?`, byte for byte,
-/// so that offsets stay true. Tabs and line ends stay.
+/// Converts bytes to text of the same length, so that offsets stay valid. Each byte of invalid UTF-8 or of a control
+/// character becomes `?`. Tabs and newlines are kept.
 pub fn printable(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
-            // Marks that turn the direction of text could make a line read as something that it is not.
+            // Bidirectional control characters could make a line display misleadingly.
             let turns = matches!(letter, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
             if (letter.is_control() && !matches!(letter, '\n' | '\t')) || turns {
                 text.extend(std::iter::repeat_n('?', letter.len_utf8()));

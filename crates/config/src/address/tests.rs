@@ -1,4 +1,4 @@
-//! Forms of the address argument.
+//! Tests for parsing address arguments.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 
@@ -52,7 +52,7 @@ fn what_is_wrong_is_named() {
     }
 }
 
-/// What IPaddr and IPaddr2 of Debian's resource-agents make of these on a machine with 10.0.0.1/24 on eth0: address, label.
+/// The expected values are what Debian's IPaddr and IPaddr2 produce on a host with 10.0.0.1/24 on eth0.
 #[test]
 fn slips_are_read_as_debian_reads_them() {
     for (text, label) in [
@@ -65,7 +65,7 @@ fn slips_are_read_as_debian_reads_them() {
         ("10.0.0.5/24/eth0/+", None),
         ("10.0.0.5/24/10.0.0.255/eth0", None),
         ("10.0.0.5/24/:0", Some("eth0:0")),
-        // IPaddr takes a label of its own for it.
+        // IPaddr generates its own label in this case.
         ("10.0.0.5/24/eth0:averylonglabel", None),
     ] {
         let spec = parse(text).unwrap();

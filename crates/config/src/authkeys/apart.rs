@@ -1,17 +1,16 @@
-//! Blanks and line ends that are missing in authkeys: `1 sha1KEY`, `auth1`, `auth 1 1 sha1 KEY`.
-//! Not here: what the words mean (lines.rs).
+//! Detects missing spaces and line breaks in authkeys: `1 sha1KEY`, `auth1`, `auth 1 1 sha1 KEY`.
 
 use super::lines::{METHODS, Reader, at, number};
 use crate::diagnostic::{Diagnostic, Fix, Severity};
 use crate::words::{self, Word, blank};
 
 impl Reader<'_> {
-    /// The lines that were meant. What was missing is told, without a word of the key.
+    /// Splits a line into the intended lines and words. Reports each missing separator without revealing the secret.
     pub(super) fn apart(&mut self, mut line: Vec<Word>) -> Vec<Vec<Word>> {
         let mut all = Vec::new();
         if line.first().is_some_and(|word| word.text == "auth") && line.get(2..).is_some_and(|rest| self.is_key(rest)) {
             let key = line.split_off(2);
-            let message = "the line end between `auth` and the key is missing".to_owned();
+            let message = "missing line break between `auth` and the key".to_owned();
             self.missing("line-end-missing", &key[0], key[0].span.start, "\n", message);
             all.push(std::mem::replace(&mut line, key));
         }
@@ -20,14 +19,14 @@ impl Reader<'_> {
             let cut = word.span.start + length;
             let rest = Word { text: word.text.split_off(length), span: cut..word.span.end, clean: word.clean };
             word.span.end = cut;
-            self.missing("blank-missing", &line[place], cut, " ", format!("the blank between {between} is missing"));
+            self.missing("blank-missing", &line[place], cut, " ", format!("missing space between {between}"));
             line.insert(place + 1, rest);
         }
         all.push(line);
         all
     }
 
-    /// Not where that key stands in a line of its own: then these are words that nobody reads.
+    /// Returns whether `rest` defines a key. If that key also has a line of its own, `rest` is just ignored text.
     fn is_key(&self, rest: &[Word]) -> bool {
         let [index, method, ..] = rest else { return false };
         let own = |line: words::Line<'_>| {
@@ -39,8 +38,8 @@ impl Reader<'_> {
     fn missing(&mut self, code: &'static str, word: &Word, at_byte: usize, what: &str, message: String) {
         let diagnostic = at(self.page, Severity::Error, code, &word.span, message);
         let edits = vec![(at_byte..at_byte, what.to_owned())];
-        // The lines after it are not shown: they hold the key.
-        let fix = Fix { edits, assumption: "the words of authkeys stand apart".to_owned(), renamed: None };
+        // Suggest no corrected line, because it would contain the secret.
+        let fix = Fix { edits, assumption: "a space or line break was missing in authkeys".to_owned(), renamed: None };
         self.found.push(Diagnostic { fix: Some(fix), ..diagnostic });
     }
 }
@@ -49,7 +48,7 @@ fn begins(text: &str) -> Option<&'static str> {
     METHODS.into_iter().find(|method| text.starts_with(method))
 }
 
-/// The word that is two, how long the first one is, and what they are.
+/// Finds two words that have run together. Returns the index, the length of the first word, and a description of both.
 fn grown(line: &[Word]) -> Option<(usize, usize, String)> {
     match line {
         [auth] if auth.text.strip_prefix("auth").is_some_and(|n| number(n).is_some()) => {
@@ -61,7 +60,7 @@ fn grown(line: &[Word]) -> Option<(usize, usize, String)> {
         }
         [index, word] if number(&index.text).is_some() => {
             let method = begins(&word.text).filter(|method| *method != "crc")?;
-            // `sha1sum` is the name of a program.
+            // `sha1sum` is a misspelt method, not `sha1` with the secret `sum`.
             let rest = word.text.len() > method.len() && !word.text.ends_with("sum");
             rest.then(|| (1, method.len(), format!("`{method}` and the key")))
         }

@@ -1,6 +1,5 @@
-//! The lines of authkeys, and its permissions.
-//! No message, label or suggestion made here may hold any word but numbers, `accept`, `next` and the names of methods.
-//! Not here: what follows from keys that can be read (verdict.rs).
+//! Parses authkeys and checks its permissions. To protect secrets, diagnostics may quote only key numbers, method names
+//! and keywords from the file.
 
 use super::accept::{WORDS, is_extension};
 use super::verdict::{Keyring, is_label, judge};
@@ -14,11 +13,12 @@ use std::ops::Range;
 use zeroize::Zeroizing;
 
 pub(super) const METHODS: [&str; 4] = ["crc", "md5", "sha1", "sealed"];
-pub(crate) const MAKE_KEY: &str = "make a key with: systole keygen (beside a Heartbeat: systole keygen --method sha1)";
-/// A sealed key is 256 bits in hex. A word that somebody made up would be the weakest part of it.
+pub(crate) const MAKE_KEY: &str =
+    "generate a key with `systole keygen` (add `--method sha1` if the peer runs Heartbeat)";
+/// A `sealed` secret is 256 bits in hex. Passphrases are not allowed, because they would weaken the encryption.
 const SEALED_DIGITS: usize = 64;
 
-/// Reads the file; keys come back only when nothing is wrong with them.
+/// Parses the file. Returns `None` if it has any error.
 pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) -> Option<AuthKeys> {
     let page = Page { file: FileKind::Authkeys, path: &file.path, text: &file.text };
     let errors = |found: &[Diagnostic]| found.iter().filter(|d| d.severity == Severity::Error).count();
@@ -48,19 +48,20 @@ fn permissions(page: Page<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<D
             (false, true) => "written",
             _ => "read",
         };
-        let message = format!("authkeys can be {may} by others; who has the key can move or stop the service");
+        let message =
+            format!("authkeys can be {may} by other users; anyone with the key can move or stop your services");
         let diagnostic = at(page, Severity::Error, "authkeys-mode", &(0..0), message)
-            .label(format!("its mode is {:04o}, and must be 0600", file.mode))
+            .label(format!("the file mode is {:04o}, but must be 0600", file.mode))
             .note(format!("chmod 600 {path}"));
         found.push(diagnostic);
     }
     if file.uid != 0 && file.uid != my_uid {
-        let message = format!("authkeys belongs to user {}, neither to root nor to the user who reads it", file.uid);
+        let message = format!("authkeys is owned by uid {}; it must be owned by root or by the current user", file.uid);
         found.push(at(page, Severity::Error, "authkeys-owner", &(0..0), message).note(format!("chown root {path}")));
     }
 }
 
-/// A diagnostic in authkeys, its line masked.
+/// Creates a diagnostic whose source line has its secret masked.
 pub(super) fn at(
     page: Page<'_>,
     severity: Severity,
@@ -75,7 +76,7 @@ pub(super) fn at(
     Diagnostic { place, ..Diagnostic::of_file(severity, code, page.file, page.path, message) }
 }
 
-/// Only leading words that are numbers, `auth`, methods or words of `#@` are shown; spans never reach beyond them.
+/// Replaces everything after the leading key numbers, method names and keywords with `***`.
 fn mask(line: &[u8]) -> String {
     let mut shown = 0;
     let found = words(line, 0, blank);
@@ -105,7 +106,7 @@ pub(super) struct Reader<'a> {
     pub(super) page: Page<'a>,
     pub(super) found: &'a mut Vec<Diagnostic>,
     active: Option<(u8, Range<usize>)>,
-    /// An `auth` line stands there, good or bad.
+    /// The file has an `auth` line, whether valid or not.
     tried: bool,
     keys: Vec<(Key, Range<usize>)>,
     pub(super) accept: Vec<(u8, Range<usize>)>,
@@ -126,7 +127,7 @@ impl Reader<'_> {
     fn line(&mut self, bytes: &[u8], start: usize) {
         for mut found in self.apart(words(bytes, start, blank)) {
             if let Some([first, rest @ ..]) = found.get(..) {
-                // Heartbeat takes any word with an `a` in front for `auth`.
+                // Heartbeat treats any word that starts with `a` as `auth`.
                 if first.text.starts_with('a') {
                     self.auth(first, rest);
                 } else {
@@ -143,21 +144,27 @@ impl Reader<'_> {
             return self.report(
                 "bad-auth",
                 word,
-                "`auth` must be followed by the number of a key, 0 to 15",
+                "`auth` must be followed by a key number (0 to 15)",
                 "for example: auth 1",
             );
         };
         self.trailing(word, rest);
         if word.text != "auth" {
-            self.found.push(at(self.page, Severity::Warning, "odd-auth", &word.span, "this word is read as `auth`"));
+            self.found.push(at(
+                self.page,
+                Severity::Warning,
+                "odd-auth",
+                &word.span,
+                "misspelt keyword, treated as `auth`",
+            ));
         }
         let span = word.span.start..rest.first().map_or(word.span.end, |w| w.span.end);
         if self.active.is_some() {
             return self.report(
                 "auth-twice",
                 word,
-                "`auth` stands here a second time; only one key can sign",
-                "take one of the lines out",
+                "duplicate `auth` line; only one key can be the signing key",
+                "remove one of the `auth` lines",
             );
         }
         self.active = Some((index, span));
@@ -168,12 +175,17 @@ impl Reader<'_> {
             return self.report(
                 "bad-key-number",
                 word,
-                "a key begins with its number, 0 to 15",
-                "the form is: 1 sha1 KEY",
+                "a key line must start with a key number (0 to 15)",
+                "expected: 1 sha1 KEY",
             );
         };
         let Some(method_word) = rest.first() else {
-            return self.report("no-method", word, format!("key {index} has no method"), "the form is: 1 sha1 KEY");
+            return self.report(
+                "no-method",
+                word,
+                format!("key {index} has no authentication method"),
+                "expected: 1 sha1 KEY",
+            );
         };
         let method = match method_word.text.as_str() {
             "crc" => Method::Crc,
@@ -182,11 +194,11 @@ impl Reader<'_> {
             "sealed" => Method::Sealed,
             other => {
                 let label = nearest(other, METHODS)
-                    .map_or("not known".to_owned(), |near| format!("probably `{near}` was meant"));
+                    .map_or("unknown method".to_owned(), |near| format!("did you mean `{near}`?"));
                 return self.report(
                     "unknown-method",
                     method_word,
-                    format!("the method of key {index} is not crc, md5, sha1 or sealed"),
+                    format!("key {index} has an unknown method; use sealed, sha1, md5 or crc"),
                     label,
                 );
             }
@@ -198,14 +210,15 @@ impl Reader<'_> {
         if let Some((code, message, label)) = unfit(method, secret) {
             return self.report(code, method_word, format!("key {index} {message}"), label);
         }
-        // `sha1sum` prints a dash behind what it read from a pipe.
+        // `sha1sum` prints a dash after the hash when it reads from a pipe.
         let harmless = |w: &Word| w.text.starts_with('#') || matches!(w.text.as_str(), "-" | "*-");
         if rest.get(2).is_some_and(|w| !harmless(w)) && !remark && !is_label(secret) {
-            let message = format!("key {index}: a key is one word; what follows it is ignored");
+            let message =
+                format!("the text after the secret of key {index} is ignored; a secret cannot contain spaces");
             self.found.push(at(self.page, Severity::Warning, "key-too-many-words", &method_word.span, message));
         }
         if self.keys.iter().any(|(key, _)| key.index == index) {
-            return self.report("key-twice", word, format!("there is already a key {index}"), "give it another number");
+            return self.report("key-twice", word, format!("duplicate key number {index}"), "use a different number");
         }
         let secret = match method {
             Method::Crc => Vec::new(),
@@ -222,30 +235,33 @@ impl Reader<'_> {
             if tried {
                 return None;
             }
-            let diagnostic = whole("no-auth", "authkeys does not say which key signs")
-                .note("write `auth N` with the number of a key");
+            let diagnostic = whole("no-auth", "authkeys has no `auth` line to select the signing key")
+                .note("add `auth N`, where N is a key number");
             found.push(match keys.first() {
                 Some((key, span)) => {
                     let edits = vec![(span.start..span.start, format!("auth {}\n", key.index))];
-                    let fixed = page.fixed(diagnostic, edits, format!("key {} signs", key.index));
-                    // The lines after the edit hold the key; this one does not.
+                    let fixed = page.fixed(diagnostic, edits, format!("key {} is the signing key", key.index));
+                    // Replace the generated suggestion, which contains the secret.
                     fixed.suggest(format!("auth {}", key.index))
                 }
-                None => diagnostic.note("and a key: `1 sealed KEY`").note(MAKE_KEY),
+                None => diagnostic.note("also add a key: `1 sealed KEY`").note(MAKE_KEY),
             });
             return None;
         };
         if !keys.iter().any(|(key, _)| key.index == active) {
             let numbers: Vec<String> = keys.iter().map(|(key, _)| key.index.to_string()).collect();
-            let has =
-                if numbers.is_empty() { "there are none".into() } else { format!("there are: {}", numbers.join(", ")) };
+            let has = if numbers.is_empty() {
+                "no keys are defined".into()
+            } else {
+                format!("defined keys: {}", numbers.join(", "))
+            };
             found.push(
                 at(
                     page,
                     Severity::Error,
                     "no-such-key",
                     &span,
-                    format!("`auth` names key {active}, which is not there"),
+                    format!("`auth` refers to key {active}, which is not defined"),
                 )
                 .label(has),
             );
@@ -254,7 +270,7 @@ impl Reader<'_> {
         judge(page, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
         if let Some((_, key)) = keys.iter().find(|(key, at)| key.index == active && at.start < span.start) {
             let message =
-                format!("Heartbeat wants `auth {active}` before the line of that key; here the order does not matter");
+                format!("Heartbeat requires `auth {active}` to come before its key; Systole accepts either order");
             found.push(at(page, Severity::Note, "auth-after-key", key, message));
         }
         let mut accept: Vec<u8> = accept.into_iter().map(|(index, _)| index).collect();
@@ -264,27 +280,34 @@ impl Reader<'_> {
     }
 }
 
-/// Why that is no secret for this method: the code, the rest of a sentence about the key, and a label.
+/// Validates a secret for its method. On failure, returns the diagnostic code, the text that follows "key N", and a
+/// label.
 fn unfit(method: Method, secret: &[u8]) -> Option<(&'static str, String, String)> {
     let (code, message, label) = match method {
         Method::Crc if secret.is_empty() || secret.starts_with(b"#") => return None,
-        Method::Crc => ("crc-with-key", "has the method crc, which takes no key".into(), "sha1 takes one".into()),
-        _ if secret.is_empty() => ("no-key", "has a method but no key".into(), format!("the form is: 1 {method} KEY")),
+        Method::Crc => {
+            ("crc-with-key", "uses crc, which takes no secret".into(), "use sha1, or remove the secret".into())
+        }
+        _ if secret.is_empty() => ("no-key", "has no secret".into(), format!("expected: 1 {method} KEY")),
         Method::Md5 | Method::Sha1 => return None,
         Method::Sealed => {
             let what = match secret.iter().position(|byte| !byte.is_ascii_hexdigit()) {
-                Some(place) => format!("character {} of this one is none", place + 1),
+                Some(place) => format!("character {} is not a hex digit", place + 1),
                 None if secret.len() == SEALED_DIGITS => return None,
-                None => format!("this one has {}", secret.len()),
+                None => format!("it has {}", secret.len()),
             };
-            let label = "copy the whole line from the other node, or make one with: systole keygen";
-            ("bad-sealed-key", format!("is sealed, which takes {SEALED_DIGITS} hex digits; {what}"), label.into())
+            let label = "copy the whole line from the peer, or generate a key with `systole keygen`";
+            (
+                "bad-sealed-key",
+                format!("is of type `sealed` and needs {SEALED_DIGITS} hex digits, but {what}"),
+                label.into(),
+            )
         }
     };
     Some((code, message, label))
 }
 
-/// 0 to 15, digits only.
+/// Parses a key number: 0 to 15, digits only.
 pub(super) fn number(text: &str) -> Option<u8> {
     text.parse().ok().filter(|n| *n <= 15 && text.bytes().all(|b| b.is_ascii_digit()))
 }

@@ -1,6 +1,6 @@
-//! The three steps of a change of keys, as changes to the text of authkeys: accept the new key, sign with it, refuse all others.
-//! Nodes that are at most one step apart hear each other. Remarks and the lines of keys that stay are kept as they are.
-//! Not here: when a step is taken, and writing the file (the command `systole keys rotate`).
+//! The three steps of a key rotation, as edits to authkeys: accept the new key, sign with it, then remove all other
+//! keys. Nodes that are at most one step apart can still communicate. Comments and the remaining key lines are
+//! preserved. `systole keys rotate` decides when to take each step.
 
 use super::lines::number;
 use super::{AuthKeys, Key, parse};
@@ -13,71 +13,90 @@ use zeroize::Zeroizing;
 
 type Text = Zeroizing<Vec<u8>>;
 
-/// An authkeys without errors, on its way to another key.
+/// The reason why a key rotation cannot proceed. No variant contains a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RotationError {
+    /// The first error in the file or key line.
+    #[error("{}", .0.message)]
+    Invalid(Box<Diagnostic>),
+    #[error("no key found")]
+    NoKey,
+    #[error("the input is not plain text")]
+    NotText,
+    #[error("the line does not start with a key number")]
+    NoKeyNumber,
+    #[error("this node already has a different key {0}; make authkeys identical on all nodes first")]
+    NumberInUse(u8),
+}
+
+/// A valid authkeys file that can be edited for a key rotation.
 #[derive(Debug)]
 pub struct Rotation {
-    /// In UTF-8, however it was saved.
+    /// The file, converted to UTF-8.
     file: SourceFile,
     keys: AuthKeys,
 }
 
 impl Rotation {
+    /// Parses authkeys for editing.
+    ///
     /// # Errors
-    /// The first error of the file, without any secret in it.
-    pub fn of(file: &SourceFile, my_uid: u32) -> Result<Rotation, String> {
+    /// Returns the first error in the file.
+    pub fn of(file: &SourceFile, my_uid: u32) -> Result<Rotation, RotationError> {
         let mut found: Vec<Diagnostic> = Vec::new();
         let plain = text::plain(file, FileKind::Authkeys, &mut found);
         let read = plain.and_then(|file| Some(Rotation { keys: parse(&file, my_uid, &mut found)?, file }));
         let first = found.into_iter().find(|found| found.severity == Severity::Error);
-        read.ok_or_else(|| first.map_or_else(|| "it holds no key".to_owned(), |error| error.message))
+        read.ok_or_else(|| first.map_or(RotationError::NoKey, |error| RotationError::Invalid(error.into())))
     }
 
-    /// The key in a line that another node has handed out.
+    /// Parses a key line that another node has printed.
     ///
     /// # Errors
-    /// Why it is no such line, without any secret in it.
-    pub fn handed(line: &[u8]) -> Result<Key, String> {
+    /// The line is not a valid key line.
+    pub fn handed(line: &[u8]) -> Result<Key, RotationError> {
         let file = |text: Vec<u8>| SourceFile { path: "the line".into(), text: text.into(), mode: 0o600, uid: 0 };
-        let line = text::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new()).ok_or("it is no text")?.text;
-        let index =
-            lines(&line).find_map(|line| key_number(line.bytes)).ok_or("it does not begin with the number of a key")?;
+        let line =
+            text::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new()).ok_or(RotationError::NotText)?.text;
+        let index = lines(&line).find_map(|line| key_number(line.bytes)).ok_or(RotationError::NoKeyNumber)?;
         let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
         let rotation = Rotation::of(&file([format!("auth {index}\n").as_bytes(), line].concat()), 0)?;
-        rotation.keys.active_key().cloned().ok_or_else(|| "it holds no key".to_owned())
+        rotation.keys.active_key().cloned().ok_or(RotationError::NoKey)
     }
 
+    /// Returns the parsed keys.
     pub fn keys(&self) -> &AuthKeys {
         &self.keys
     }
 
-    /// The key that is being changed to.
+    /// Returns the new key of a rotation in progress.
     pub fn next(&self) -> Option<&Key> {
         self.keys.keys.iter().find(|key| Some(key.index) == self.keys.next)
     }
 
-    /// The first unused number after that of the signing key. A number comes back as late as possible, so that a late frame is not
-    /// checked with another secret.
+    /// Returns the first unused number after the signing key's. Numbers are reused as late as possible, so that a
+    /// delayed frame is not verified against a different secret.
     pub fn free_number(&self) -> Option<u8> {
         let in_turn = (self.keys.active..).take(15).map(|before| before % 15 + 1);
         in_turn.into_iter().find(|index| self.keys.keys.iter().all(|key| key.index != *index))
     }
 
-    /// Step 1. The new key takes the place of a next key that does not sign yet.
+    /// Step 1: adds the new key. It replaces the key of an unfinished rotation, unless that key is already signing.
     ///
     /// # Errors
-    /// Its number belongs to another key here.
-    pub fn accepting(&self, new: &Key) -> Result<Text, String> {
+    /// Another key already uses the new key's number.
+    pub fn accepting(&self, new: &Key) -> Result<Text, RotationError> {
         let replaced = self.keys.next.filter(|next| *next != self.keys.active);
         let stays = |index: u8| Some(index) != replaced;
         if self.keys.keys.iter().any(|key| key.index == new.index && stays(key.index)) {
-            return Err(format!("there is another key {} here; make authkeys the same on all nodes first", new.index));
+            return Err(RotationError::NumberInUse(new.index));
         }
         let weaker = self.keys.active_key().is_some_and(|signs| new.method.is_weaker_than(signs.method));
         let accept = self.keys.accept.iter().copied().filter(|index| stays(*index)).chain(weaker.then_some(new.index));
         Ok(self.text(self.keys.active, stays, &new.line(), accept, Some(new.index)))
     }
 
-    /// Step 2. Every key that is accepted stays so.
+    /// Step 2: signs with the new key. All previously accepted keys remain accepted.
     pub fn signing(&self, new: &Key) -> Text {
         let accepted =
             self.keys.protection().into_iter().flat_map(|keys| [keys.signs].into_iter().chain(keys.accepted));
@@ -85,7 +104,7 @@ impl Rotation {
         self.text(new.index, |_| true, b"", weaker, Some(new.index))
     }
 
-    /// Step 3.
+    /// Step 3: removes every key except the new one.
     pub fn alone(&self, new: &Key) -> Text {
         self.text(new.index, |index| index == new.index, b"", std::iter::empty(), None)
     }
@@ -120,7 +139,7 @@ impl Rotation {
     }
 }
 
-/// The number of the key in that line.
+/// Returns the key number if the line defines a key.
 fn key_number(line: &[u8]) -> Option<u8> {
     number(std::str::from_utf8(line.split(|byte| blank(*byte)).find(|word| !word.is_empty())?).ok()?)
 }

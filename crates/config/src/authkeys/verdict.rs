@@ -1,5 +1,5 @@
-//! What is to be said about keys that can be read: crc, doors left open, secrets that can be guessed.
-//! As in lines.rs, no word from here may hold more of the file than numbers and names of methods.
+//! Security checks on parsed keys: crc, accepted weaker keys and guessable secrets. Diagnostics may quote only key
+//! numbers and method names from the file.
 
 use super::lines::{MAKE_KEY, at};
 use super::{Key, Method};
@@ -7,11 +7,11 @@ use crate::diagnostic::{Diagnostic, Page, Severity};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Shorter secrets can be found by trying.
+/// Secrets shorter than this can be brute-forced.
 const SECRET_MIN: usize = 16;
-/// Up to this length letters alone are taken for a word, and digits alone for a date or a telephone number.
+/// Below this length, a secret of only letters is probably a word, and one of only digits a date or phone number.
 const WORD_MAX: usize = 24;
-/// Secrets with fewer different bytes are a row of one key.
+/// Secrets with fewer distinct bytes than this are too repetitive.
 const DIFFERENT_MIN: usize = 6;
 /// Keys that manuals and example files have published, in lower case.
 const EXAMPLES: [&str; 13] = [
@@ -30,16 +30,16 @@ const EXAMPLES: [&str; 13] = [
     "changeme",
 ];
 
-/// Everything that was read of the file.
+/// The parsed keys and settings, with their positions in the file.
 pub(super) struct Keyring<'a> {
     pub active: u8,
     pub keys: &'a [(Key, Range<usize>)],
-    /// `#@ accept N`, each with its place.
+    /// The `#@ accept N` settings.
     pub accept: &'a [(u8, Range<usize>)],
     pub next: Option<&'a (u8, Range<usize>)>,
 }
 
-/// Judges the whole; the signing key must be among the keys.
+/// Runs all checks. The signing key must be among the keys.
 pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
     let Some((signs, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
     for (key, span) in ring.keys {
@@ -61,81 +61,85 @@ pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnost
     secrets(page, ring.keys, found);
 }
 
-/// crc signs, or is one more beside a crc that does.
+/// Builds the warning for a crc key when the signing key is crc too.
 fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Diagnostic {
-    let message = "crc protects nothing: any sender on this network can move or stop the service";
+    let message = "crc provides no authentication: any host on this network can move or stop your services";
     let active = key.index == ring.active;
-    let label = if active { "a check sum, no key" } else { "accepted too, although another key signs" };
+    let label =
+        if active { "only a checksum, with no secret" } else { "accepted even though it is not the signing key" };
     let diagnostic = at(page, Severity::Warning, "crc", span, message).label(label);
     if !active {
-        return diagnostic.note("take this line out");
+        return diagnostic.note("remove this line");
     }
     diagnostic
         .note(MAKE_KEY)
-        .note("both nodes need the same line; --fix leaves crc, because it cannot reach the other node")
-        .note("a running pair changes its key without an outage: systole keys rotate")
+        .note("all nodes need the same key, so `systole check --fix` does not replace crc")
+        .note("on a running cluster, `systole keys rotate` changes the key without downtime")
         .suggest(format!("{} sealed KEY", key.index))
 }
 
 fn weaker_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
     let (code, who) = match key.method {
-        Method::Crc => ("crc-accepted", "any sender on this network"),
-        _ => ("open-key-accepted", "anybody who has it"),
+        Method::Crc => ("crc-accepted", "any host on this network"),
+        _ => ("open-key-accepted", "anyone with the weaker key"),
     };
     let message = format!(
-        "key {} ({}) is accepted beside key {} ({}): {who} can still move or stop the service",
+        "key {} ({}) is accepted in addition to key {} ({}): {who} can still move or stop your services",
         key.index, key.method, signs.index, signs.method
     );
-    at(page, Severity::Warning, code, span, message)
-        .label(format!("the door that `#@ accept {}` holds open", key.index))
-        .note(format!(
-            "when every node has `auth {1}`, take `{0} {2}` and `#@ accept {0}` out on all of them",
+    at(page, Severity::Warning, code, span, message).label(format!("allowed by `#@ accept {}`", key.index)).note(
+        format!(
+            "once every node has `auth {1}`, remove `{0} {2}` and `#@ accept {0}` on all nodes",
             key.index, signs.index, key.method
-        ))
+        ),
+    )
 }
 
 fn weaker_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
     let (code, why) = match key.method {
-        Method::Crc => ("crc-refused", "a check sum beside it would let everybody in"),
-        _ => ("open-key-refused", "an open form beside it would be a way around the seal"),
+        Method::Crc => ("crc-refused", "accepting it would bypass authentication"),
+        _ => ("open-key-refused", "accepting it would bypass encryption"),
     };
     let message = format!(
-        "key {} ({}) is refused, because key {} ({}) signs: {why}",
+        "key {} ({}) is rejected because it is weaker than signing key {} ({}): {why}",
         key.index, key.method, signs.index, signs.method
     );
     at(page, Severity::Warning, code, span, message)
-        .label("frames signed with it count as silence")
+        .label("heartbeats signed with this key are dropped")
         .note(format!(
-            "a node that still signs with it is not heard, and both would serve; while you change keys, add `#@ accept {}`",
+            "a node that still uses this key appears dead, which can cause a split brain; add `#@ accept {}` \
+             during a key change",
             key.index
         ))
-        .note("when every node signs with the other key, take this line out")
+        .note("once every node uses the stronger key, remove this line")
 }
 
-/// An accept line that names nothing, or that changes nothing.
+/// Reports an `#@ accept` line that refers to no key, or is redundant.
 fn accept(page: Page<'_>, ring: &Keyring<'_>, signs: &Key, index: u8, span: &Range<usize>) -> Option<Diagnostic> {
     let Some((key, _)) = ring.keys.iter().find(|(key, _)| key.index == index) else {
         return Some(no_such_key(page, ring, ("accept", "accept-no-such-key"), index, span));
     };
     let message = match (key.method, signs.method) {
-        (Method::Crc, Method::Crc) => format!("key {index} is accepted without this line as long as a crc signs"),
+        (Method::Crc, Method::Crc) => {
+            format!("this `#@ accept` line is redundant: key {index} is always accepted while the signing key is crc")
+        }
         (method, signs) if method.is_weaker_than(signs) => return None,
         _ => format!(
-            "key {index} ({}) is accepted without this line; only a key weaker than the signing one needs it",
+            "this `#@ accept` line is redundant: key {index} ({}) is not weaker than the signing key",
             key.method
         ),
     };
     Some(at(page, Severity::Note, "accept-idle", span, message))
 }
 
-/// A change of keys that has not ended.
+/// Reports an unfinished key rotation.
 fn next(page: Page<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
     if ring.keys.iter().all(|(key, _)| key.index != index) {
         return no_such_key(page, ring, ("next", "next-no-such-key"), index, span);
     }
-    at(page, Severity::Warning, "rotation-unfinished", span, format!("the change to key {index} has not ended"))
+    at(page, Severity::Warning, "rotation-unfinished", span, format!("the rotation to key {index} is unfinished"))
         .label("the old key is still accepted")
-        .note("go on with it on every node: systole keys rotate")
+        .note("to finish it, run `systole keys rotate` on every node")
 }
 
 fn no_such_key(
@@ -146,8 +150,8 @@ fn no_such_key(
     span: &Range<usize>,
 ) -> Diagnostic {
     let numbers: Vec<String> = ring.keys.iter().map(|(key, _)| key.index.to_string()).collect();
-    at(page, Severity::Error, code, span, format!("`#@ {word}` names key {index}, which is not there"))
-        .label(format!("there are: {}", numbers.join(", ")))
+    at(page, Severity::Error, code, span, format!("`#@ {word}` refers to key {index}, which is not defined"))
+        .label(format!("defined keys: {}", numbers.join(", ")))
 }
 
 fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnostic>) {
@@ -155,8 +159,7 @@ fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnos
     for (position, (key, span)) in keyed.iter().enumerate() {
         if let Some(why) = weakness(key.secret()) {
             let message = format!("the secret of key {} {why}", key.index);
-            found
-                .push(at(page, Severity::Warning, "weak-secret", span, message).label("can be guessed").note(MAKE_KEY));
+            found.push(at(page, Severity::Warning, "weak-secret", span, message).label("easy to guess").note(MAKE_KEY));
         }
         let twin = keyed.iter().take(position).find(|(other, _)| other.secret() == key.secret());
         if let Some((twin, _)) = twin {
@@ -167,7 +170,7 @@ fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnos
     }
 }
 
-/// `(stdin)=` of `openssl`, `SHA1` of `SHA1 (file) = ...`: copied with the key, and taken for it.
+/// Recognises a hash tool's output prefix that was pasted along with the key, such as `(stdin)=` from `openssl`.
 pub(super) fn is_label(secret: &[u8]) -> bool {
     secret.starts_with(b"(") && secret.ends_with(b")=")
         || [&b"SHA1"[..], b"MD5", b"SHA2", b"SHA256"].iter().any(|name| {
@@ -177,22 +180,20 @@ pub(super) fn is_label(secret: &[u8]) -> bool {
         })
 }
 
-/// Why a secret can be guessed, as the rest of a sentence.
+/// Returns why a secret is guessable, as text that follows "the secret of key N".
 fn weakness(secret: &[u8]) -> Option<&'static str> {
     let lower = zeroize::Zeroizing::new(secret.to_ascii_lowercase());
     if EXAMPLES.iter().any(|example| example.as_bytes() == &lower[..]) {
-        return Some("stands in manuals as an example");
+        return Some("is a published example");
     }
     if is_label(secret) {
-        return Some(
-            "is what a program printed before the key: on all nodes, leave the key itself alone behind the method",
-        );
+        return Some("is only the label that a hash tool printed before the key; remove the label on all nodes");
     }
     if secret.len() < SECRET_MIN {
         return Some("is shorter than 16 bytes");
     }
     if secret.iter().collect::<BTreeSet<_>>().len() < DIFFERENT_MIN {
-        return Some("is a few characters again and again");
+        return Some("has too few distinct characters");
     }
     let one_kind = secret.iter().all(u8::is_ascii_alphabetic) || secret.iter().all(u8::is_ascii_digit);
     (secret.len() < WORD_MAX && one_kind).then_some("looks like a single word or number")

@@ -1,4 +1,4 @@
-//! Places, shown lines, edits.
+//! Tests for source positions, masking and edits.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 

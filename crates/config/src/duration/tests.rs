@@ -1,4 +1,4 @@
-//! Times as written and as shown.
+//! Tests for parsing and formatting durations.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 

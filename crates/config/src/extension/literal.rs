@@ -1,32 +1,32 @@
-//! Values of haresources that are free text, in which a comma or a quote can be meant: `follow=`, `check=` and `expect=`.
-//! Not here: the options of a fence, which are free text too (fence/options.rs).
+//! Handles the free-text values `follow=`, `check=` and `expect=`, in which a comma or quote may be intentional.
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::tokens::{Token, name_and_value};
 use crate::words::Word;
 
-/// The word that a token stands for. A doubtful character stays in free text, with a warning.
+/// Returns the token's value. In free text, an ambiguous comma or quote is kept, with a warning.
 pub(super) fn word(page: Page<'_>, token: &Token, found: &mut Vec<Diagnostic>) -> Word {
     let (message, fix) = match name_and_value(&token.word.text) {
         Some(("expect", value)) if token.is_quoted() && !value.contains([' ', '\t', '"', '\'', ',']) => (
-            "the page must contain these quotes too",
-            "remove them; if they are meant, put other quotes around them: expect='\"ok\"'",
+            "these quotes are part of the expected text, so the HTTP response must contain them",
+            "remove the quotes; if they are intended, quote the whole value: expect='\"ok\"'",
         ),
-        Some(("follow" | "check" | "expect", _)) if token.ends_in_comma() && !token.is_quoted() => {
-            ("the comma at the end is part of this value", "remove it; if it is meant, put the value in quotes")
-        }
+        Some(("follow" | "check" | "expect", _)) if token.ends_in_comma() && !token.is_quoted() => (
+            "the trailing comma is treated as part of this value",
+            "remove the comma; if it is intended, put the value in quotes",
+        ),
         _ => return token.word.clone(),
     };
     found.push(page.at(Severity::Warning, "literal-punctuation", &token.word.span, message).label(fix));
     Word { text: token.raw.clone(), ..token.word.clone() }
 }
 
-/// The error for a word with a bad value. A URL with a login is not shown.
+/// Builds the error for an invalid value, hiding any URL that contains credentials.
 pub(super) fn bad_value(page: Page<'_>, word: &Word, message: &str) -> Diagnostic {
     match name_and_value(&word.text) {
         Some((name, value)) if value.contains("://") && value.contains('@') => {
             let span = word.span.start..word.span.start;
-            page.at_masked(Severity::Error, "bad-value", &span, format!("the URL of `{name}=` is not understood"))
+            page.at_masked(Severity::Error, "bad-value", &span, format!("invalid URL in `{name}=`"))
         }
         _ => page.at(Severity::Error, "bad-value", &word.span, message),
     }

@@ -1,5 +1,4 @@
-//! `#@ name=shop`, `#@ name=Büro Süd`, `#@ name="Web shop"`: what people call a group.
-//! Not here: which group a word means (called.rs).
+//! Parses group names: `#@ name=shop`, `#@ name=Büro Süd`, `#@ name="Web shop"`.
 
 use super::table::{self, Place};
 use crate::diagnostic::{Diagnostic, Page, Severity};
@@ -11,8 +10,8 @@ use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 pub(super) const WORD: &str = "name=";
 const LETTERS_MAX: usize = 64;
 
-/// Reads the name that begins in `first`. It ends at its closing quote, or else before the next `#@` word. After `#@?` (`maybe`)
-/// any word may be one of a later version, so blanks need quotes there.
+/// Parses the name that starts in `first`. It ends at its closing quote, or before the next setting. After `#@?`
+/// (`maybe`), any word may be a setting of a newer version, so a name with spaces needs quotes.
 pub(super) fn read<'w>(
     page: Page<'_>,
     first: &Token,
@@ -37,14 +36,14 @@ pub(super) fn read<'w>(
             || matches!(letter, ' ' | '.' | '_' | '-' | '\u{200c}' | '\u{200d}')
     };
     let message = match name.chars().find(|letter| !allowed(letter)) {
-        _ if first.quotes == Quotes::Unclosed => "the name lacks its closing quote".to_owned(),
-        Some('?') => "the name holds `?`, or the file is not saved as UTF-8".to_owned(),
-        Some(letter) => format!("a name cannot hold `{letter}`"),
-        None if name.is_empty() => "`name=` gives no name".to_owned(),
-        None if name.chars().count() > LETTERS_MAX => "the name is too long".to_owned(),
+        _ if first.quotes == Quotes::Unclosed => "the group name has no closing quote".to_owned(),
+        Some('?') => "the group name contains `?`, or the file is not saved as UTF-8".to_owned(),
+        Some(letter) => format!("a group name cannot contain `{letter}`"),
+        None if name.is_empty() => "the group name after `name=` is empty".to_owned(),
+        None if name.chars().count() > LETTERS_MAX => "the group name is too long".to_owned(),
         None => return Some(name),
     };
     let diagnostic = page.at(Severity::Error, "bad-group-name", &span, message);
-    found.push(diagnostic.label(format!("letters, digits, blanks, `.`, `_` and `-`, at most {LETTERS_MAX}")));
+    found.push(diagnostic.label(format!("use up to {LETTERS_MAX} letters, digits, spaces, `.`, `_` and `-`")));
     None
 }

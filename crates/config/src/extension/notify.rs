@@ -1,5 +1,4 @@
-//! `#@ notify`: who is told when something happens, by mail or by a web hook.
-//! Not here: what is told, and how it gets there (systole, hands/notices).
+//! Parses `#@ notify`: the email addresses and webhooks that receive notifications.
 
 mod hook;
 
@@ -11,10 +10,10 @@ use crate::words::Word;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Nobody reads a list that is longer.
+/// The maximum number of recipients on one line.
 const RECEIVERS: usize = 16;
 
-/// One of them.
+/// A recipient of notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Receiver {
@@ -31,51 +30,55 @@ impl fmt::Display for Receiver {
     }
 }
 
-/// The receivers of one line. `None` for a line with a fault, which is told.
+/// Parses the recipients of one line. Reports errors and returns `None` if any recipient is invalid.
 pub(super) fn ha_cf(
     page: Page<'_>,
     word: &Word,
     values: &[Token],
+    users: &[String],
     found: &mut Vec<Diagnostic>,
 ) -> Option<Vec<Receiver>> {
     let example = "for example: #@ notify ops@example.org https://chat.example.org/hook";
     if values.is_empty() || values.len() > RECEIVERS {
-        let message = format!("`#@ notify` names 1 to {RECEIVERS} receivers");
-        found.push(page.at_masked(Severity::Error, "missing-value", &word.span, message).label("who?").note(example));
+        let message = format!("`#@ notify` needs 1 to {RECEIVERS} recipients");
+        found.push(page.at_masked(Severity::Error, "missing-value", &word.span, message).note(example));
         return None;
     }
     let mut all = Vec::new();
     let values: Vec<Item> = values.iter().flat_map(items_of).collect();
     for (number, value) in (1..).zip(&values) {
-        // Any receiver of the line may hold a secret, so the wrong one is counted and none is shown.
+        // Any recipient may contain a secret, so hide them all and identify the invalid one by its position.
         let tell = |severity, message: String| {
-            page.at_masked(severity, "bad-value", &word.span, message).label(format!("receiver {number}"))
+            page.at_masked(severity, "bad-value", &word.span, message).label(format!("recipient {number}"))
         };
         if value.has_doubtful_comma {
-            let warning = tell(Severity::Warning, "what follows the comma is read as part of the web hook".to_owned());
-            found.push(warning.note("put a blank behind the comma; if it is part of the URL, put the URL in quotes"));
+            let warning =
+                tell(Severity::Warning, "the text after the comma is treated as part of the webhook URL".to_owned());
+            found.push(
+                warning.note("add a space after the comma; if the comma belongs to the URL, put the URL in quotes"),
+            );
         }
         match receiver(&value.text) {
             Ok(receiver) => {
-                found.extend(doubt(&receiver).map(|why| tell(Severity::Warning, why)));
+                found.extend(doubt(&receiver, users).map(|why| tell(Severity::Warning, why)));
                 all.push(receiver);
             }
             Err(why) => {
-                found.push(tell(Severity::Error, format!("`#@ notify` tells nobody here: {why}")).note(example))
+                found.push(tell(Severity::Error, format!("invalid recipient in `#@ notify`: {why}")).note(example))
             }
         }
     }
     (all.len() == values.len()).then_some(all)
 }
 
-/// The text of one receiver.
+/// An unparsed recipient.
 struct Item {
     text: String,
-    /// It is a URL with a comma that may have been meant as a separator.
+    /// The text is a URL with a comma that may have been meant as a separator.
     has_doubtful_comma: bool,
 }
 
-/// No receiver contains a blank, so quotes around several of them do not join them.
+/// Splits a token into recipients. A recipient never contains a space, so spaces separate even inside quotes.
 fn items_of(token: &Token) -> Vec<Item> {
     let words = token.word.text.split_whitespace().map(|word| word.trim_end_matches([',', ';']));
     words.flat_map(|word| split_at_commas(word, token.is_quoted())).collect()
@@ -102,31 +105,43 @@ fn split_at_commas(text: &str, is_quoted: bool) -> Vec<Item> {
 
 fn receiver(word: &str) -> Result<Receiver, &'static str> {
     let Some((scheme, rest)) = word.split_once(':') else { return mail(word) };
-    let hook = |url| Hook::parse(url).ok_or("a web hook is https://HOST/PATH");
+    let hook = |url| Hook::parse(url).ok_or("expected a webhook URL such as https://HOST/PATH");
     if let Some((name, url)) = word.split_once(['=', '+', ':'])
         && let Some(format) = HookFormat::named(name)
     {
-        let hook = hook(url).or(Err("the format is followed by the whole address, as in ntfy=https://HOST/TOPIC"))?;
+        let hook =
+            hook(url).or(Err("the webhook format must be followed by a full URL, as in ntfy=https://HOST/TOPIC"))?;
         return Ok(Receiver::Hook(Hook { format, ..hook }));
     }
     match scheme.to_ascii_lowercase().as_str() {
         "http" | "https" => hook(word).map(Receiver::Hook),
         "mailto" => mail(rest),
         named if named.contains('=') => {
-            Err("the formats are slack, mattermost, teams, googlechat, discord, telegram, ntfy, gotify and json")
+            Err("unknown webhook format; use slack, mattermost, teams, googlechat, discord, telegram, ntfy, \
+                 gotify or json")
         }
-        _ => Err("it takes mail addresses, and web hooks that begin with http:// or https://"),
+        _ => Err("expected an email address, or a webhook URL that starts with http:// or https://"),
     }
 }
 
-/// Why a notice would hardly reach this receiver. It is no error, because released versions start with such a line.
-fn doubt(receiver: &Receiver) -> Option<String> {
+/// Returns why notifications are unlikely to reach this recipient. This is only a warning, because released versions
+/// accept such lines.
+fn doubt(receiver: &Receiver, users: &[String]) -> Option<String> {
     match receiver {
-        Receiver::Hook(hook) => Some(format!("{hook} will refuse every notice: it wants {}", hook.incomplete()?)),
+        Receiver::Hook(hook) => {
+            Some(format!("{hook} will reject every notification: the URL must have the form {}", hook.incomplete()?))
+        }
+        Receiver::Mail(user) if user.contains('.') && !user.contains('@') && !users.contains(user) => Some(
+            "this recipient is not an email address, a webhook URL or a local user; is `@` or `https://` missing?"
+                .to_owned(),
+        ),
         Receiver::Mail(user) => {
             let name = user.trim_end_matches('=');
             HookFormat::named(name)?;
-            Some(format!("this sends mail to the user {user}; a format is written without a blank: {name}=https://..."))
+            Some(format!(
+                "`{user}` is treated as a local mail recipient; to select a webhook format, omit the space: \
+                 {name}=https://..."
+            ))
         }
     }
 }
@@ -135,7 +150,7 @@ fn mail(word: &str) -> Result<Receiver, &'static str> {
     let (user, host) = word.rsplit_once('@').unwrap_or((word, "localhost"));
     let plain = |c: char| !c.is_control() && !c.is_whitespace() && !"<>()[]\",;:\\/@".contains(c);
     if user.is_empty() || host.is_empty() || !user.chars().chain(host.chars()).all(plain) {
-        return Err("a mail address is NAME@HOST, or a user of this machine");
+        return Err("expected an email address (NAME@HOST) or a local user name");
     }
     Ok(Receiver::Mail(word.to_owned()))
 }
@@ -186,7 +201,7 @@ mod tests {
             let read = receiver(word);
             let right = |hook: &Hook| hook.format == format && word.ends_with(&hook.url());
             assert!(matches!(&read, Ok(Receiver::Hook(hook)) if right(hook)), "{word}: {read:?}");
-            assert_eq!(read.map(|read| doubt(&read)), Ok(None));
+            assert_eq!(read.map(|read| doubt(&read, &[])), Ok(None));
         }
         assert_eq!(receiver("slack+ops@example.org"), Ok(Receiver::Mail("slack+ops@example.org".into())));
         let unknown = receiver("slak=https://x/y").err().unwrap_or_default();
@@ -198,7 +213,7 @@ mod tests {
         for word in
             ["https://api.telegram.org/botsecret/sendMessage", "gotify=https://x/secret", "https://ntfy.sh/", "ntfy"]
         {
-            let said = receiver(word).ok().and_then(|read| doubt(&read));
+            let said = receiver(word).ok().and_then(|read| doubt(&read, &[]));
             assert!(said.is_some_and(|said| !said.contains("secret")), "{word}");
         }
     }
@@ -209,7 +224,7 @@ mod tests {
         let page = Page { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
         let line = crate::words::lines(text).find_map(crate::tokens::ExtensionLine::of);
         let mut found = Vec::new();
-        assert_eq!(line.map(|line| ha_cf(page, &line.tokens[0].word, &line.tokens[1..], &mut found)), Some(None));
+        assert_eq!(line.map(|line| ha_cf(page, &line.tokens[0].word, &line.tokens[1..], &[], &mut found)), Some(None));
         assert!(found.len() == 2 && !format!("{found:?}").contains("secret"), "{found:?}");
     }
 }

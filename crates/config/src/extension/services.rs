@@ -1,27 +1,27 @@
-//! The `#@` words about services, in ha.cf for all (`#@ monitor 10s`), in haresources for one (`#@ apache2: monitor=15s`).
-//! Not here: what a value may be (watching.rs).
+//! Parses service options: defaults in ha.cf (`#@ monitor 10s`) and overrides in haresources (`#@ apache2:
+//! monitor=15s`).
 
 use super::table::{self, Extension, Place};
 use super::unknown;
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::suggest::nearest;
-use crate::watching::{self, Bad, Watching};
+use crate::watching::{self, SettingError, Watching};
 use crate::words::{Spanned, Word};
 use systole_core::Retries;
 
-/// The parts of `timeout`.
+/// The operations that `#@ timeout` accepts.
 const PARTS: [&str; 3] = ["start", "stop", "monitor"];
 
-/// What is said about one resource of the group above.
+/// The options that a `#@ RESOURCE:` line sets for one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct About {
-    /// As written before the colon: a name, or `name#2` for the second of that name.
+    /// The text before the colon: a resource name, or `name#2` for the second resource with that name.
     pub resource: Spanned<String>,
     pub watching: Watching,
     pub retries: Option<Retries>,
 }
 
-/// What ha.cf says about all services.
+/// The defaults that ha.cf sets for all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Usual {
     pub watching: Watching,
@@ -29,14 +29,14 @@ pub(crate) struct Usual {
 }
 
 impl Usual {
-    /// A later line replaces what it names, and no more.
+    /// Merges a later line, which overrides only the options that it sets.
     pub(crate) fn add(&mut self, later: Usual) {
         self.watching = later.watching.or(&self.watching);
         self.retries = later.retries.or(self.retries);
     }
 }
 
-/// A line of ha.cf; `None` for one with a fault, which is told.
+/// Parses a service default in ha.cf. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
     page: Page<'_>,
     known: &Extension,
@@ -48,7 +48,7 @@ pub(super) fn ha_cf(
     if values.is_empty() {
         let message = format!("`#@ {name}` needs a value");
         let diagnostic = page.at(Severity::Error, "missing-value", &word.span, message);
-        found.push(diagnostic.label("nothing follows").note(format!("for example: {}", known.example)));
+        found.push(diagnostic.label("missing value").note(format!("for example: {}", known.example)));
         return None;
     }
     let mut usual = Usual::default();
@@ -59,32 +59,32 @@ pub(super) fn ha_cf(
     }
     if let Some(second) = values.get(1) {
         let message = format!("`#@ {name}` takes one value");
-        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("one too many"));
+        found.push(page.at(Severity::Error, "several-values", &second.span, message).label("unexpected extra value"));
         return None;
     }
     let value = values.first()?;
     let set = set(name, &value.text, &mut usual.watching, &mut usual.retries);
-    told(page, value, set, &format!("`#@ {name}` cannot be `{}`", value.text), found).then_some(usual)
+    told(page, value, set, &format!("invalid value `{}` for `#@ {name}`", value.text), found).then_some(usual)
 }
 
-/// One part of `timeout`.
+/// Parses one `OPERATION=TIME` pair of `#@ timeout`.
 fn part(page: Page<'_>, value: &Word, watching: &mut Watching, found: &mut Vec<Diagnostic>) {
     let (name, time) = value.text.split_once('=').unwrap_or((&value.text, ""));
     if !PARTS.contains(&name) {
-        let message = format!("`#@ timeout` has no part `{name}`");
+        let message = format!("unknown operation `{name}` in `#@ timeout`");
         let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message);
         found.push(match nearest(name, PARTS) {
-            Some(near) => diagnostic.label(format!("probably `{near}=` was meant")),
-            None => diagnostic.label(format!("one of: {}", PARTS.map(|p| format!("{p}=TIME")).join(", "))),
+            Some(near) => diagnostic.label(format!("did you mean `{near}=`?")),
+            None => diagnostic.label(format!("expected one of: {}", PARTS.map(|p| format!("{p}=TIME")).join(", "))),
         });
         return;
     }
     let word = if name == "monitor" { "timeout" } else { name };
     let set = set(word, time, watching, &mut None);
-    told(page, value, set, &format!("`{}` gives no time", value.text), found);
+    told(page, value, set, &format!("invalid duration in `{}`", value.text), found);
 }
 
-/// A line about one resource; what is wrong with it is told and left out.
+/// Parses a `#@ RESOURCE:` line. Invalid options are reported and skipped.
 pub(super) fn resource(
     page: Page<'_>,
     first: &Word,
@@ -97,10 +97,9 @@ pub(super) fn resource(
     let resource = Spanned { value: name.to_owned(), span };
     let mut about = About { resource, watching: Watching::default(), retries: None };
     if rest.is_empty() {
-        let message = format!("`#@ {name}:` says nothing about it");
+        let message = format!("missing settings after `#@ {name}:`");
         let diagnostic = page.at(Severity::Error, "missing-value", &first.span, message);
-        found
-            .push(diagnostic.label("nothing follows").note(format!("for example: #@ {name}: monitor=15s timeout=10s")));
+        found.push(diagnostic.label("missing value").note(format!("for example: #@ {name}: monitor=15s timeout=10s")));
         return None;
     }
     for word in rest {
@@ -108,30 +107,30 @@ pub(super) fn resource(
         if table::find(Place::Resource, key).is_none() {
             let known: Vec<String> = table::names(Place::Resource).map(|name| format!("{name}=")).collect();
             let diagnostic =
-                unknown(page, word, maybe).note(format!("the words about a resource are: {}", known.join(", ")));
+                unknown(page, word, maybe).note(format!("valid settings for a resource: {}", known.join(", ")));
             found.push(match nearest(key, table::names(Place::Resource)) {
-                Some(near) if !maybe => diagnostic.label(format!("probably `{near}=` was meant")),
+                Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
                 _ => diagnostic,
             });
             continue;
         }
         let set = set(key, value, &mut about.watching, &mut about.retries);
-        told(page, word, set, &format!("`{}` is not understood", word.text), found);
+        told(page, word, set, &format!("invalid setting `{}`", word.text), found);
     }
     fits(page, first, &about.watching, found);
     Some(about)
 }
 
-/// `expect` speaks of a page that is read.
+/// Rejects `expect=` if the health check reads no HTTP response.
 fn fits(page: Page<'_>, first: &Word, watching: &Watching, found: &mut Vec<Diagnostic>) {
     let reads = matches!(watching.check, None | Some(watching::Check::Http(_)));
     if watching.expect.is_some() && !reads {
-        let message = "`expect=` needs a page that can be read: check=http://...";
+        let message = "`expect=` requires an HTTP health check: check=http://...";
         found.push(page.at(Severity::Error, "expect-without-page", &first.span, message));
     }
 }
 
-fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Retries>) -> Result<(), Bad> {
+fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Retries>) -> Result<(), SettingError> {
     match word {
         "monitor" => watching.monitor = Some(watching::monitor(value)?),
         "timeout" => watching.timeout = Some(watching::time(value)?),
@@ -147,12 +146,18 @@ fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Re
     Ok(())
 }
 
-/// True when there was nothing to tell.
-fn told(page: Page<'_>, word: &Word, set: Result<(), Bad>, message: &str, found: &mut Vec<Diagnostic>) -> bool {
+/// Reports the error in `set`, if any. Returns whether the value was valid.
+fn told(
+    page: Page<'_>,
+    word: &Word,
+    set: Result<(), SettingError>,
+    message: &str,
+    found: &mut Vec<Diagnostic>,
+) -> bool {
     match set {
         Ok(()) => true,
         Err(why) => {
-            found.push(super::literal::bad_value(page, word, message).label(why));
+            found.push(super::literal::bad_value(page, word, message).label(why.to_string()));
             false
         }
     }

@@ -1,7 +1,6 @@
-//! The one table of all `#@` words: it drives parsing, suggestions and the manual.
-//! Not here: what the values mean (extension.rs, services.rs, watching.rs).
+//! The table of `#@` settings. It drives the parser, spelling suggestions and the manual.
 
-/// Where a word may stand.
+/// The context in which a setting is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// In ha.cf: `#@ probe on`.
@@ -16,25 +15,25 @@ pub enum Place {
     Authkeys,
 }
 
-/// One word.
+/// The definition of a `#@` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extension {
     pub place: Place,
     pub name: &'static str,
-    /// Words that are its values; none where they have a form of their own.
+    /// The allowed keywords; empty if the value has its own syntax.
     pub values: &'static [&'static str],
-    /// A line that is right.
+    /// A valid example line.
     pub example: &'static str,
-    /// What it does; for the manual.
+    /// The description for the manual.
     pub text: &'static str,
 }
 
-/// That word at that place.
+/// Finds a setting by context and name.
 pub(crate) fn find(place: Place, name: &str) -> Option<&'static Extension> {
     EXTENSIONS.iter().find(|word| word.place == place && word.name == name)
 }
 
-/// All names at that place.
+/// Returns the names of all settings in a context.
 pub(crate) fn names(place: Place) -> impl Iterator<Item = &'static str> + Clone {
     EXTENSIONS.iter().filter(move |word| word.place == place).map(|word| word.name)
 }
@@ -51,147 +50,183 @@ const fn free(place: Place, name: &'static str, example: &'static str, text: &'s
     Extension { place, name, values: &[], example, text }
 }
 
-/// All of them, in the order in which the manual tells them.
+/// All settings, in the order of the manual.
 pub const EXTENSIONS: &[Extension] = &[
     ha_cf(
         "profile",
         &["tutorial", "default", "fast", "fastest"],
         "#@ profile default",
-        "keepalive, warntime, deadtime and initdead that go together; a line with a time of its own goes before it",
+        "a preset for keepalive, warntime, deadtime and initdead; an explicit directive overrides the profile",
     ),
     ha_cf(
         "fastdead",
         &["off", "auto"],
         "#@ fastdead auto",
-        "a dead node may count as dead before `deadtime` where its pulse stopped or a cable to it went dead and nothing of it answers, where its machine has lost the service addresses, or where a quiet week says that this is safe; `off`: never; a time: no sooner than that",
+        "fast failure detection: declare a node dead before `deadtime` if it stops answering host probes, if a \
+         direct link to it loses carrier and it answers nothing, if it has lost its service addresses, or if a \
+         week of punctual heartbeats shows that a shorter timeout is safe; `off` disables this, and a duration \
+         sets the minimum timeout",
     ),
     ha_cf(
         "outside",
         &["on", "off"],
         "#@ outside on",
-        "where the nodes hear each other, but not on the network of a group, the router and neighbours there are asked whom they still see, and the group goes to that node; `ping` lines go before it",
+        "if heartbeats fail only on a group's network, probe the router and neighbours there, and move the \
+         group to the node that still reaches them; `ping` lines take precedence",
     ),
     ha_cf(
         "probe",
         &["on", "off", "warn"],
         "#@ probe on",
-        "before a takeover because of silence the network is asked whether a machine still has the address; `warn`: the answer is only told",
+        "before failing over from an unreachable node, check by ARP probe that the service address is free; \
+         `warn` only logs a conflict",
     ),
     ha_cf(
         "expire",
         &["on", "off"],
         "#@ expire on",
-        "service addresses have a lifetime, so that the kernel removes those of a daemon that hangs or was killed",
+        "give service addresses a limited lifetime, so that the kernel removes them if the daemon hangs or is \
+         killed",
     ),
-    ha_cf(
-        "ping",
-        &["gateway"],
-        "#@ ping gateway",
-        "the router of the default route is a ping node, whatever its address",
-    ),
+    ha_cf("ping", &["gateway"], "#@ ping gateway", "use the default gateway as a ping node"),
     free(
         Place::HaCf,
         "witness",
         "#@ witness ssh:ha@nas/ha",
-        "the third voice of a pair, so that no split makes two owners: a machine (`pi`, `pi 10.1.0.9`), or a folder (`ssh:USER@HOST/FOLDER`, `dir:/FOLDER`, `s3:https://HOST/BUCKET/FOLDER`), or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
+        "add a third vote to a two-node cluster, so that a partition does not cause a split brain; the witness \
+         is a host (`pi`, `pi 10.1.0.9`), a directory (`ssh:USER@HOST/DIRECTORY`, `dir:/DIRECTORY`), an S3 \
+         bucket (`s3:https://HOST/BUCKET/PREFIX`) or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
     ),
     free(
         Place::HaCf,
         "fence",
         "#@ fence alpha http off=http://plug/off is=http://plug/state expect=OFF",
-        "a device that switches this node off before its groups are taken: `http`, or an agent of fence-agents with its `NAME=VALUE`",
+        "a fence device that powers off the named node before failover: `http`, or an agent from fence-agents \
+         with its `NAME=VALUE` options",
     ),
     free(
         Place::HaCf,
         "web",
         "#@ web 192.168.1.1:6940 192.168.1.2:6940",
-        "the page for browsers is served there, by a process without rights; a port alone, or nothing: for this machine only",
+        "serve the status page on these addresses, from an unprivileged process; with only a port, or no value, \
+         it listens on localhost",
     ),
     free(
         Place::HaCf,
         "notify",
         "#@ notify ops@example.org https://chat.example.org/hook",
-        "mail addresses and web hooks that get the notices; chat services are known by their address, or named: `ntfy=https://...`",
+        "send notifications to these email addresses and webhooks; the chat service is detected from the URL, \
+         or can be named: `ntfy=https://...`",
     ),
-    free(Place::Services, "monitor", "#@ monitor 10s", "how often services are asked; `off`: nothing is watched"),
+    free(Place::Services, "monitor", "#@ monitor 10s", "interval between health checks; `off` disables monitoring"),
     free(
         Place::Services,
         "timeout",
         "#@ timeout start=60s stop=60s monitor=20s",
-        "how long a start, a stop and a check may take; what an OCF agent says of itself goes before it",
+        "timeouts for starting, stopping and checking a service; timeouts in an OCF agent's metadata take \
+         precedence",
     ),
     free(
         Place::Services,
         "retries",
         "#@ retries 3/10m",
-        "this many restarts within that time, then the group moves; `0/10m`: the first failure moves it",
+        "restart a failed service this many times within this period, then fail over; `0/10m` fails over at the \
+         first failure",
     ),
     free(
         Place::Services,
         "stop-fail",
         "#@ stop-fail block",
-        "what cannot be stopped blocks its group on all nodes; `ignore`: it counts as stopped, which destroys data on a shared disk",
+        "what happens if a resource fails to stop: `block` prevents its group from starting on any node; \
+         `ignore` treats it as stopped, which can corrupt a shared disk",
     ),
-    free(Place::Group, "name", "#@ name=web", "a name for people, by which commands know the group too"),
+    free(Place::Group, "name", "#@ name=web", "the group's name in status output and commands"),
     free(
         Place::Group,
         "nodes",
         "#@ nodes=alpha,beta",
-        "where the group may run, best first, its home before all; otherwise all nodes in the order of ha.cf",
+        "the nodes that may run the group, in order of preference, with the home node first (default: all \
+         nodes, in the order of ha.cf)",
     ),
-    free(Place::Group, "retries", "#@ retries=2/5m", "as in ha.cf, for this group"),
+    free(Place::Group, "retries", "#@ retries=2/5m", "override `#@ retries` of ha.cf for this group"),
     free(
         Place::Group,
         "warm",
         "#@ warm=yes",
-        "its services run on every node, and only the address moves; `NAME: warm=yes` is for one of them",
+        "keep the group's services running on every node and move only the address; use `NAME: warm=yes` for a \
+         single service",
     ),
     free(
         Place::Group,
         "follow",
         "#@ follow=http://127.0.0.1:8008/primary",
-        "the group runs where that page answers 200, as on the leader of Patroni; `cmd=/PATH`: where that program ends with 0, and not where it ends with 1",
+        "run the group on the node where this URL returns 200, such as the Patroni leader; with `cmd=/PATH`, on \
+         the node where the program exits with 0 (1 means not here)",
     ),
-    free(Place::Resource, "monitor", "#@ apache2: monitor=15s", "how often it is asked, or `off`"),
-    free(Place::Resource, "timeout", "#@ apache2: timeout=10s", "how long a check may take"),
+    free(
+        Place::Resource,
+        "monitor",
+        "#@ apache2: monitor=15s",
+        "interval between health checks of this resource, or `off`",
+    ),
+    free(Place::Resource, "timeout", "#@ apache2: timeout=10s", "timeout for one health check"),
     free(
         Place::Resource,
         "start",
         "#@ apache2: start=90s",
-        "how long its start may take, and then its first good answer",
+        "timeout for starting the resource, and again for its first successful health check",
     ),
-    free(Place::Resource, "stop", "#@ apache2: stop=90s", "how long its stop may take"),
-    free(Place::Resource, "retries", "#@ apache2: retries=2/5m", "counts for its whole group"),
+    free(Place::Resource, "stop", "#@ apache2: stop=90s", "timeout for stopping the resource"),
+    free(
+        Place::Resource,
+        "retries",
+        "#@ apache2: retries=2/5m",
+        "restart limit, which applies to the resource's whole group",
+    ),
     free(
         Place::Resource,
         "check",
         "#@ apache2: check=http://192.168.1.236/health",
-        "what is asked, and counts from the first moment: `http://HOST[:PORT]/PATH` a page, which must not answer 5xx; `https://HOST[:PORT]/` somebody speaks TLS there; `tcp://HOST:PORT` somebody accepts; `unit` its process, unit or script alone; `proc=NAME` or `proc=/PATH` such a process lives; `cmd=/PATH` that program ends with 0, and only root can change it",
+        "the health check, enforced from the first start: `http://HOST[:PORT]/PATH` must not return 5xx; \
+         `https://HOST[:PORT]/` must respond with TLS; `tcp://HOST:PORT` must accept a connection; `unit` \
+         checks only the process, unit or script status; `proc=NAME` or `proc=/PATH` must be running; \
+         `cmd=/PATH` must exit with 0 and be writable only by root",
     ),
     free(
         Place::Resource,
         "expect",
         "#@ apache2: expect=200",
-        "the status that the page must have, or a word that must stand in it",
+        "the HTTP status that the health check must return, or text that the response must contain",
     ),
-    free(Place::Resource, "stop-fail", "#@ apache2: stop-fail=block", "as in ha.cf"),
-    free(Place::Resource, "warm", "#@ apache2: warm=yes", "it runs on every node; addresses and mail always move"),
+    free(
+        Place::Resource,
+        "stop-fail",
+        "#@ apache2: stop-fail=block",
+        "override `#@ stop-fail` of ha.cf for this resource",
+    ),
+    free(
+        Place::Resource,
+        "warm",
+        "#@ apache2: warm=yes",
+        "keep this service running on every node; addresses and `MailTo` always move",
+    ),
     free(
         Place::Resource,
         "alone",
         "#@ drbd: alone=yes",
-        "without witness and fence this copy goes on alone when the other node is silent; a split then loses confirmed writes",
+        "let this replica run standalone when the peer is unreachable, even without a witness or fence device; \
+         a partition can then lose committed writes",
     ),
     free(
         Place::Authkeys,
         "accept",
         "#@ accept 1",
-        "frames with this key are believed although a stronger one signs, while a pair changes its keys",
+        "during a key change, accept heartbeats signed with this key even though it is weaker than the signing key",
     ),
     free(
         Place::Authkeys,
         "next",
         "#@ next 2",
-        "`systole keys rotate` is changing to this key, and takes the line out at the end",
+        "the new key of a rotation in progress; `systole keys rotate` adds and removes this line",
     ),
 ];

@@ -1,14 +1,13 @@
-//! `#@ web`: where the page for browsers is to be served, in all the ways in which people write that.
-//! Not here: who serves it (systole, ctl/web), and who may look.
+//! Parses `#@ web`: the listen addresses of the status page.
 
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::words::Word;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// Where no port is given.
+/// The default port.
 pub const PORT: u16 = 6940;
 
-/// The addresses of one line; none for `off`. `None` for a line with a fault, which is told.
+/// Parses the addresses of one line; the list is empty for `off`. Reports errors and returns `None` if any is invalid.
 pub(super) fn ha_cf(page: Page<'_>, values: &[Word], found: &mut Vec<Diagnostic>) -> Option<Vec<SocketAddr>> {
     if values.is_empty() {
         return Some(vec![loopback(PORT)]);
@@ -19,7 +18,7 @@ pub(super) fn ha_cf(page: Page<'_>, values: &[Word], found: &mut Vec<Diagnostic>
         match place(item.trim()) {
             Ok(place) => all.extend(place),
             Err(why) => {
-                let message = format!("`#@ web` cannot be `{}`", value.text);
+                let message = format!("invalid listen address `{}` for `#@ web`", value.text);
                 let diagnostic = page.at(Severity::Error, "bad-value", &value.span, message).label(why);
                 found.push(
                     diagnostic.note(format!("for example: {PORT}, 192.168.1.1:{PORT}, [2001:db8::1]:{PORT}, off")),
@@ -34,19 +33,19 @@ fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
-/// One word: an address, a port, both, or a switch.
+/// Parses an address, a port, both, or `on` or `off`.
 fn place(word: &str) -> Result<Option<SocketAddr>, &'static str> {
-    // As it is copied out of a browser.
+    // Accept a URL copied from a browser.
     let word = word.strip_prefix("http://").unwrap_or(word);
     let word = word.trim_end_matches('/');
     match word.to_ascii_lowercase().as_str() {
         "on" | "yes" => return Ok(Some(loopback(PORT))),
         "off" | "no" => return Ok(None),
-        _ if word.starts_with("https://") => return Err("it speaks no TLS; put your own proxy before it"),
+        _ if word.starts_with("https://") => return Err("the status page does not support TLS; use a reverse proxy"),
         _ => {}
     }
     if let Ok(place) = word.parse::<SocketAddr>() {
-        return if place.port() == 0 { Err("0 is no port") } else { Ok(Some(place)) };
+        return if place.port() == 0 { Err("the port must be between 1 and 65535") } else { Ok(Some(place)) };
     }
     let bare = word.trim_start_matches('[').trim_end_matches(']');
     if let Ok(address) = bare.parse::<IpAddr>() {
@@ -59,12 +58,12 @@ fn place(word: &str) -> Result<Option<SocketAddr>, &'static str> {
     };
     let port = match port {
         "" if !host.is_empty() => PORT,
-        text => text.parse().ok().filter(|port| *port != 0).ok_or("a port is a number from 1 to 65535")?,
+        text => text.parse().ok().filter(|port| *port != 0).ok_or("the port must be between 1 and 65535")?,
     };
     match host.to_ascii_lowercase().as_str() {
         "" | "localhost" => Ok(Some(loopback(port))),
         "*" => Ok(Some((Ipv4Addr::UNSPECIFIED, port).into())),
-        _ => Err("an address is wanted: a name can lead somewhere else tomorrow"),
+        _ => Err("expected an IP address, not a host name"),
     }
 }
 

@@ -1,5 +1,4 @@
-//! `#@ witness`: a machine, or a folder that is mounted, reached by SSH, or kept in an object store or in etcd.
-//! Not here: how it votes (systole-core), reaching it (systole).
+//! Parses `#@ witness`: a witness host, or a witness store (a mounted directory, SSH, S3 or etcd).
 
 mod etcd;
 mod hosts;
@@ -14,19 +13,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use systole_core::{NodeName, ThirdVoice};
 
-const FORMS: &str = "the forms are: NAME, NAME ADDRESS, ssh:USER@HOST/FOLDER, dir:/FOLDER, s3:https://HOST/BUCKET/FOLDER, \
-                     etcd:https://HOST,HOST,HOST/PREFIX";
-/// A store is checked once in a deadtime, and no more often than this.
+const FORMS: &str = "a witness is one of: NAME, NAME ADDRESS, ssh:USER@HOST/DIRECTORY, dir:/DIRECTORY, \
+     s3:https://HOST/BUCKET/PREFIX, etcd:https://HOST,HOST,HOST/PREFIX";
+/// The minimum interval between checks of a store, which is otherwise checked once per deadtime.
 const STORE_EVERY: Duration = Duration::from_secs(2);
 /// An object store bills each request. With this period its failure still shows within 30 s.
 const BUCKET_EVERY: Duration = Duration::from_secs(25);
-/// Each write stays in the history of etcd until that is compacted, and its atomicity needs no proof.
+/// Test writes to etcd are rare: each stays in its history until compaction, and etcd is known to be atomic.
 const ETCD_CHALLENGE_EVERY: Duration = Duration::from_secs(600);
 
+/// The witness, which provides the third vote of a two-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Witness {
-    /// `host` is its name unless another one was given. Without a port it is that of `udpport`.
+    /// A host that runs the witness daemon. `host` defaults to `name`, and `port` to `udpport`.
     Machine {
         name: NodeName,
         host: String,
@@ -35,13 +35,14 @@ pub enum Witness {
     Folder(Folder),
 }
 
+/// The location of a witness store. Its `Display` text is part of the configuration digest, and must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Folder {
     Dir {
         path: String,
     },
-    /// `login` is `USER@HOST` or `HOST`. A path without a slash in front is below the home of that user.
+    /// `login` is `USER@HOST` or `HOST`. A relative path starts at that user's home directory.
     Ssh {
         login: String,
         port: Option<u16>,
@@ -88,7 +89,7 @@ impl Witness {
     }
 }
 
-/// The values of the line; `None` for one with a fault, which is told.
+/// Parses a `#@ witness` line. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
     page: Page<'_>,
     word: &Word,
@@ -96,7 +97,7 @@ pub(super) fn ha_cf(
     found: &mut Vec<Diagnostic>,
 ) -> Option<Spanned<Witness>> {
     let read = match values {
-        [] => Err((word, "missing-value", "nothing follows")),
+        [] => Err((word, "missing-value", "missing value")),
         [first, options @ ..] if let Some(place) = etcd::place(&first.text) => {
             let etcd = Etcd::parse(place).map_err(|why| (first, "bad-value", why));
             let with = |etcd: Etcd, option| Etcd::with(etcd, option).map_err(|why| (option, "bad-value", why));
@@ -109,7 +110,7 @@ pub(super) fn ha_cf(
             let blamed = if parse(&first.text, None).is_ok() { second } else { first };
             parse(&first.text, Some(&second.text)).map_err(|why| (blamed, "bad-value", why))
         }
-        [_, _, third, ..] => Err((third, "several-values", "one too many")),
+        [_, _, third, ..] => Err((third, "several-values", "unexpected extra value")),
     };
     if let (Ok(witness), Some(last)) = (&read, values.last())
         && let Some(message) = doubt(witness, &last.text)
@@ -117,36 +118,41 @@ pub(super) fn ha_cf(
         found.push(page.at(Severity::Warning, "doubtful-witness", &last.span, message).note(FORMS));
     }
     let fault = |(at, code, why): (&Word, &'static str, &str)| {
-        // What was put in front of the host may be a password.
+        // The text before the host may contain a password.
         let place = if at.text.contains('@') && at.text.matches(':').count() > 1 { Page::at_masked } else { Page::at };
-        found.push(place(&page, Severity::Error, code, &at.span, "this is no witness").label(why).note(FORMS));
+        found
+            .push(place(&page, Severity::Error, code, &at.span, "invalid `#@ witness` setting").label(why).note(FORMS));
     };
     read.map_err(fault)
         .ok()
         .map(|value| Spanned { value, span: word.span.start..values.last().unwrap_or(word).span.end })
 }
 
-/// Why a valid line probably means something else. It is no error, because released versions start with it.
+/// Returns why a valid line is probably a mistake. This is only a warning, because released versions accept such lines.
 fn doubt(witness: &Witness, last_word: &str) -> Option<String> {
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_bad_address = |host: &String| host.split('.').all(is_number) && host.parse::<IpAddr>().is_err();
     if let Some(host) = witness.hosts().into_iter().find(is_bad_address) {
-        return Some(format!("`{host}` is neither an IP address nor a host name; a port is written HOST:PORT"));
+        return Some(format!("`{host}` is neither an IP address nor a host name; to set a port, use HOST:PORT"));
     }
     match witness {
         Witness::Machine { name, .. } => match name.as_str() {
-            "off" | "none" | "no" | "false" | "disabled" | "on" | "yes" | "true" | "auto" => {
-                Some(format!("this names a witness machine called `{name}`; to run without a witness, remove the line"))
-            }
+            "off" | "none" | "no" | "false" | "disabled" | "on" | "yes" | "true" | "auto" => Some(format!(
+                "`{name}` is treated as the host name of the witness; to run without a witness, remove the \
+                     line"
+            )),
             "ssh" | "dir" | "s3" | "etcd" => Some(format!(
-                "this names a witness machine called `{name}`; a store is written `{name}:...`, without a blank"
+                "`{name}` is treated as the host name of the witness; for a witness store, use `{name}:...` \
+                 without a space"
             )),
             _ => None,
         },
         Witness::Folder(Folder::Ssh { login, path, .. })
             if is_number(path) && last_word.ends_with(&format!(":{path}")) =>
         {
-            Some(format!("`{path}` is read as the directory; if it is the port, write ssh:{login}:{path}/DIRECTORY"))
+            Some(format!(
+                "`{path}` is treated as the witness directory; if it is the port, use ssh:{login}:{path}/DIRECTORY"
+            ))
         }
         Witness::Folder(_) => None,
     }
@@ -155,35 +161,37 @@ fn doubt(witness: &Witness, last_word: &str) -> Option<String> {
 fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
     let Some((kind, rest)) = first.split_once(':') else {
         if first.contains(['/', '@']) {
-            return Err("a folder needs `dir:` or `ssh:` in front");
+            return Err("a witness directory needs the prefix `dir:` or `ssh:`");
         }
         if first.parse::<IpAddr>().is_ok() {
-            return Err("its name comes first, as `uname -n` prints it there, and then the address");
+            return Err("expected the host name of the witness (its `uname -n`) before the IP address");
         }
-        let name = NodeName::new(first).map_err(|_| "a name has letters, digits, `.`, `_` and `-`")?;
+        let name =
+            NodeName::new(first).map_err(|_| "a host name may contain only letters, digits, `.`, `_` and `-`")?;
         let (host, port) = second.map_or_else(|| Ok((name.to_string(), None)), host_and_port)?;
         return Ok(Witness::Machine { name, host, port });
     };
     Ok(Witness::Folder(match (kind.to_ascii_lowercase().as_str(), second) {
         ("s3", second) => s3(rest, second)?,
-        ("dir" | "ssh", Some(_)) => return Err("one too many; the path of a folder has no blanks"),
+        ("dir" | "ssh", Some(_)) => return Err("unexpected extra value; the directory path cannot contain spaces"),
         ("dir", None) if rest.starts_with('/') => {
             Folder::Dir { path: format!("/{}", path(rest.trim_start_matches('/'))?) }
         }
         ("dir", None) => return Err("the path must begin with `/`"),
         ("ssh", None) => ssh(rest)?,
-        ("http" | "https", _) => return Err("an object store needs `s3:` in front, and etcd `etcd:`"),
-        _ => return Err("the kinds of folder are `ssh:`, `dir:`, `s3:` and `etcd:`"),
+        ("http" | "https", _) => return Err("add the prefix `s3:` for an object store, or `etcd:` for etcd"),
+        _ => return Err("unknown witness type; use `ssh:`, `dir:`, `s3:` or `etcd:`"),
     }))
 }
 
-/// Also as people know it from URLs (`ssh://HOST/srv/ha`) and from scp (`HOST:/srv/ha`, `HOST:ha`).
+/// Parses an SSH store. Also accepts URL syntax (`ssh://HOST/srv/ha`) and scp syntax (`HOST:/srv/ha`, `HOST:ha`).
 fn ssh(text: &str) -> Result<Folder, &'static str> {
     let (url, text) = text.strip_prefix("//").map_or((false, text), |text| (true, text));
     let (user, text) = text.split_once('@').map_or((None, text), |(user, text)| (Some(user), text));
     if user.is_some_and(|user| !is_plain(user)) {
         return Err(
-            "a user has letters, digits, `.`, `_` and `-`; there is no password, `systole witness setup` makes a key",
+            "a user name may contain only letters, digits, `.`, `_` and `-`; instead of a password, create an \
+             SSH key with `systole witness setup`",
         );
     }
     let end = text.find(']').map_or(0, |at| at + 1);
@@ -206,14 +214,14 @@ fn s3(text: &str, second: Option<&str>) -> Result<Folder, &'static str> {
     let scheme = scheme.to_ascii_lowercase();
     let (place, rest) = rest.split_once('/').filter(|_| scheme == "https" || scheme == "http").unwrap_or_default();
     if place.contains('@') {
-        return Err("its keys do not belong into ha.cf: `systole witness setup` asks for them");
+        return Err("do not put S3 credentials in ha.cf: `systole witness setup` prompts for them");
     }
-    let rest = path(rest).map_err(|_| "write s3:https://HOST/BUCKET/FOLDER, with the bucket behind the host")?;
+    let rest = path(rest).map_err(|_| "expected s3:https://HOST/BUCKET/PREFIX, with the bucket after the host")?;
     host_and_port(place)?;
     let (bucket, prefix) =
         rest.split_once('/').map_or((&*rest, String::new()), |(bucket, prefix)| (bucket, format!("{prefix}/")));
     let region = second.map(|word| word.strip_prefix("region=").filter(|region| is_plain(region)).map(str::to_owned));
-    let region = region.map(|region| region.ok_or("only `region=NAME` may follow")).transpose()?;
+    let region = region.map(|region| region.ok_or("the only option of an S3 witness is `region=NAME`")).transpose()?;
     Ok(Folder::S3 {
         server: format!("{scheme}://{}", place.to_ascii_lowercase()),
         bucket: bucket.to_owned(),
@@ -230,22 +238,22 @@ fn host_and_port(text: &str) -> Result<(String, Option<u16>), &'static str> {
         (Ok(address), _) => (address.ip().to_string(), Some(address.port())),
         (_, Some((host, port))) if is_plain(host) => (host.to_ascii_lowercase(), Some(port.parse().unwrap_or(0))),
         _ if is_plain(text) => (text.to_ascii_lowercase(), None),
-        _ => return Err("this is neither the name nor the address of a machine"),
+        _ => return Err("invalid host name or IP address"),
     };
-    if port == Some(0) { Err("a port is 1 to 65535") } else { Ok((host, port)) }
+    if port == Some(0) { Err("the port must be between 1 and 65535") } else { Ok((host, port)) }
 }
 
-/// It stands in a command line and in a URL as it is, so it has nothing that either would read.
+/// Validates a path. It is used unescaped in command lines and URLs, so it must have no special characters.
 fn path(text: &str) -> Result<String, &'static str> {
     let text = text.trim_end_matches('/');
     match text.strip_prefix('/').unwrap_or(text) {
-        "" => Err("the folder is missing"),
+        "" => Err("the directory is missing"),
         parts if parts.split('/').all(is_plain) => Ok(text.to_owned()),
-        _ => Err("a path has letters, digits, `.`, `_`, `-` and `/`"),
+        _ => Err("a path may contain only letters, digits, `.`, `_`, `-` and `/`"),
     }
 }
 
-/// No program takes it for an option.
+/// Returns whether the text needs no escaping and cannot be mistaken for a command-line option.
 fn is_plain(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     !text.is_empty() && !text.starts_with('-') && text.bytes().all(plain)
@@ -269,19 +277,19 @@ fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
         ("ssh:[fd00::9]:22/ha", "ssh:fd00::9:22/ha"),
         ("s3:HTTPS://S3.example.org/b/ha/ region=fsn1", "s3:https://s3.example.org/b/ha"),
         ("s3:http://10.1.0.9:9000/b", "s3:http://10.1.0.9:9000/b"),
-        ("10.1.0.9", "its name comes first"),
-        ("pi pi:0", "a port is"),
-        ("/mnt/nas", "a folder needs"),
+        ("10.1.0.9", "expected the host name"),
+        ("pi pi:0", "the port must be"),
+        ("/mnt/nas", "a witness directory needs"),
         ("dir:mnt", "the path must"),
-        ("dir:/", "the folder is missing"),
-        ("dir:/mnt/$(reboot)", "a path has"),
-        ("ssh:ha@nas", "the folder is missing"),
-        ("ssh:-oProxyCommand=x/ha", "this is neither"),
-        ("ssh:ha:secret@nas/ha", "a user has"),
-        ("s3://bucket/ha", "write s3:https"),
-        ("s3:https://key:secret@host/b", "its keys do not"),
-        ("https://host/b", "an object store"),
-        ("nfs:nas/ha", "the kinds of folder"),
+        ("dir:/", "the directory is missing"),
+        ("dir:/mnt/$(reboot)", "a path may contain"),
+        ("ssh:ha@nas", "the directory is missing"),
+        ("ssh:-oProxyCommand=x/ha", "invalid host name"),
+        ("ssh:ha:secret@nas/ha", "a user name may"),
+        ("s3://bucket/ha", "expected s3:https"),
+        ("s3:https://key:secret@host/b", "do not put S3 credentials"),
+        ("https://host/b", "add the prefix `s3:`"),
+        ("nfs:nas/ha", "unknown witness type"),
     ] {
         let mut words = line.split(' ');
         let read = match parse(words.next().unwrap_or_default(), words.next()) {

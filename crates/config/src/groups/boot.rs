@@ -1,5 +1,4 @@
-//! Services of a group that the init system starts by itself at boot: they would run on both nodes.
-//! Not here: how it is known what is started at boot (the program gathers it).
+//! Warns about services that are enabled at boot, because they would run on both nodes.
 
 use super::Maker;
 use crate::configuration::{Resource, ResourceKind};
@@ -12,28 +11,27 @@ impl Maker<'_> {
         let Some(name) = service(resource) else { return };
         let catalogue = &self.around.catalogue;
         let own = catalogue.own_name(&name);
-        // A socket or a path starts its service when somebody asks for it.
+        // An enabled socket or path unit starts its service on demand.
         let base = |unit: &str| unit.strip_suffix(".socket").or(unit.strip_suffix(".path")).unwrap_or(unit).to_owned();
         let enabled = self.around.enabled_units.iter().map(|unit| catalogue.own_name(unit));
         let hit: Vec<&str> = enabled.filter(|unit| services::same(&base(unit), own)).collect();
         let Some(first) = hit.first() else { return };
         let also = if *first == name { String::new() } else { format!(" (as `{}`)", hit.join("`, `")) };
-        let message = format!(
-            "`{name}` is started by the init system at boot{also}, although the cluster is to decide where it runs"
-        );
+        let message = format!("`{name}` is enabled at boot{also}, but only Systole should start it");
         let units = hit.join(" ");
-        let diagnostic = self.page.at(Severity::Warning, "managed-and-enabled", span, message).label("enabled here");
+        let diagnostic =
+            self.page.at(Severity::Warning, "managed-and-enabled", span, message).label("enabled on this node");
         self.found.push(if catalogue.systemd_runs {
             diagnostic
                 .note(format!("on each node: systemctl disable --now {units}"))
-                .note(format!("`update-rc.d -f {first} remove` is not enough where systemd runs"))
+                .note(format!("`update-rc.d -f {first} remove` is not enough under systemd"))
         } else {
             diagnostic.note(format!("on each node: update-rc.d {first} disable; service {first} stop"))
         });
     }
 }
 
-/// The service that the resource starts, as far as its name tells; agents are called as what they run.
+/// Guesses the service that a resource starts. Scripts and agents are usually named after their service.
 fn service(resource: &Resource) -> Option<String> {
     let of_path = |path: &std::path::Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     match &resource.kind {

@@ -1,5 +1,4 @@
-//! Groups whose data have a copy on each node: which words are such copies, and what cannot go with one.
-//! Not here: the right to go on alone (core), the verbs of the scripts (hands).
+//! Identifies replica resources and validates the groups that contain them.
 
 use super::{Maker, once};
 use crate::configuration::{Resource, ResourceKind};
@@ -10,24 +9,24 @@ use std::ops::Range;
 use systole_core::GroupId;
 use systole_core::right::CopySettings;
 
-/// The old word for a DRBD resource.
+/// Heartbeat's name for a DRBD resource.
 const DRBDDISK: &str = "drbddisk";
 
-/// What ha.cf says that matters to a copy.
+/// The ha.cf settings that affect replicas.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Guards {
-    /// A witness or a fence can speak for a silent node.
+    /// A witness or fence device can authorise a failover from an unreachable node.
     pub arbiter: bool,
     /// ha.cf has a witness line.
     pub witness: bool,
     /// ha.cf has a fence line.
     pub fence: bool,
-    /// A `respawn` line names `dopd`, which outdates the other side of `drbddisk`.
+    /// A `respawn` line starts `dopd`, which marks the peer's `drbddisk` data as outdated.
     pub dopd: bool,
 }
 
 impl Maker<'_> {
-    /// Gives the script of its verbs to a resource that is a copy.
+    /// Sets the replica script if the resource is a replica.
     pub(super) fn find_copy(&mut self, resource: &mut Resource, word: &Spanned<String>) {
         let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.around.catalogue) else { return };
         resource.copy = catalogue.copies.get(path).cloned();
@@ -37,20 +36,21 @@ impl Maker<'_> {
         let drbd = catalogue.resource_d.get("drbd").into_iter().chain(catalogue.shipped.get("drbd"));
         let drbd = drbd.into_iter().find(|path| catalogue.copies.contains(*path));
         resource.copy = drbd.filter(|_| self.guards.dopd && self.is_pair).cloned();
-        let message =
-            "`drbddisk` lets each node go on alone: after a split both have confirmed writes, and one side's are lost";
-        let better = format!("to lose none, write `{}`, and name a witness", word.value.replacen(DRBDDISK, "drbd", 1));
+        let message = "with `drbddisk`, both nodes can become primary during a partition, and one node's committed writes \
+             are then lost";
+        let better =
+            format!("to prevent this, use `{}` and configure a witness", word.value.replacen(DRBDDISK, "drbd", 1));
         self.found.push(self.page.at(Severity::Warning, "goes-on-alone", &word.span, message).label(better));
     }
 
-    /// What the core has to know of the copies of a group. Tells what is amiss with them.
+    /// Validates a group's replicas, and returns their settings for the core.
     pub(super) fn copy(&mut self, entry: &Entry, resources: &[Resource]) -> Option<CopySettings> {
         if let Some(stray) = resources.iter().find(|r| r.watching.alone.is_some() && r.copy.is_none()) {
-            let message = format!("`{}` is no copy, so `alone=` means nothing for it", stray.word);
+            let message = format!("`alone=` applies only to replicas, and `{}` is not a replica", stray.word);
             self.refuse_copy(
                 &span_of(entry, stray),
                 message,
-                "copies are `drbd::NAME`, `postgresql-replica`, and scripts like them",
+                "replicas are `drbd::NAME`, `postgresql-replica` and custom replica scripts",
             );
         }
         let copies = || resources.iter().filter(|resource| resource.copy.is_some());
@@ -63,18 +63,21 @@ impl Maker<'_> {
         if copies().any(elsewhere) || self.groups.core.iter().any(|g| g.copy.is_some_and(|other| other.id == id)) {
             self.refuse_copy(
                 &span,
-                format!("the copy `{name}` stands in two groups"),
-                "put what uses it into one line",
+                format!("replica `{name}` is used in two groups"),
+                "put all services that use this replica in one group",
             );
         } else if !self.is_pair {
             self.refuse_copy(
                 &span,
-                format!("the copy `{name}` needs exactly two nodes"),
-                "a third machine can be their witness",
+                format!("replica `{name}` requires a cluster of exactly two nodes"),
+                "use the third host as a witness instead",
             );
         } else if entry.follow.is_some() || copies().any(|copy| copy.watching.warm == Some(true)) {
-            let message = format!("Systole decides where `{name}` writes, so it is not warm and follows no leader");
-            self.refuse_copy(&span, message, "take `warm=` or `follow=` out");
+            let message = format!(
+                "replica `{name}` cannot be combined with `warm=` or `follow=`, because Systole chooses its \
+                 primary"
+            );
+            self.refuse_copy(&span, message, "remove `warm=` or `follow=`");
         } else if !risk && !self.guards.arbiter {
             self.found.push(self.unguarded(&span, name));
         }
@@ -101,13 +104,14 @@ impl Maker<'_> {
 
     fn unguarded(&self, span: &Range<usize>, word: &str) -> Diagnostic {
         let name = word.split("::").next().unwrap_or_default();
-        let message =
-            format!("when the writer of `{word}` dies, its group waits for a person: nobody can say that it is dead");
+        let message = format!("`{word}` cannot fail over automatically: nothing can confirm that the primary is down");
         self.page
             .at(Severity::Warning, "no-arbiter", span, message)
-            .label("ha.cf names neither a witness nor a fence")
-            .note("one line in ha.cf ends that, for example: #@ witness ssh:ha@nas:/srv/witness")
-            .note(format!("or take the risk of losing confirmed writes, below this line: #@ {name}: alone=yes"))
+            .label("ha.cf has neither a witness nor a fence device")
+            .note("add a witness to ha.cf, for example: #@ witness ssh:ha@nas:/srv/witness")
+            .note(format!(
+                "or accept the risk of losing committed writes, and add below this line: #@ {name}: alone=yes"
+            ))
     }
 }
 

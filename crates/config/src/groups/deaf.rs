@@ -1,5 +1,4 @@
-//! What cannot say whether it runs: it is started and stopped, and not watched.
-//! Not here: how that is found out (it stands in the surroundings).
+//! Reports resources that cannot be monitored, because they do not report their status.
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Page, Severity};
@@ -7,7 +6,7 @@ use crate::haresources::Entry;
 use crate::surroundings::Catalogue;
 use crate::watching::Monitor;
 
-/// Tells of each one that is not watched in another way.
+/// Adds a note for each such resource, unless it has an explicit `check=` or `monitor=off`.
 pub(super) fn tell(
     page: Page<'_>,
     entry: &Entry,
@@ -21,14 +20,17 @@ pub(super) fn tell(
         let (code, message, label) = match &resource.kind {
             ResourceKind::ResourceD { path } | ResourceKind::Lsb { path } if catalogue.deaf.contains(path) => (
                 "script-without-status",
-                format!("`{name}` is started and stopped, but not watched"),
-                format!("{} does not know the question `status`", path.display()),
+                format!("`{name}` is started and stopped, but not monitored"),
+                format!("{} does not support the `status` action", path.display()),
             ),
-            // A script of the unit may leave a daemon, and that is seen.
+            // The message is conditional, because the unit may start a daemon, which can be monitored.
             ResourceKind::Systemd { unit } if catalogue.is_empty(unit) => (
                 "unit-without-process",
-                format!("`{name}` is not watched if its start leaves no process, as `docker run -d` leaves none"),
-                format!("{unit} stays active without one"),
+                format!(
+                    "`{name}` is not monitored if it leaves no process running in its unit, as with `docker run \
+                     -d`"
+                ),
+                format!("{unit} stays active without a process"),
             ),
             _ => continue,
         };
@@ -36,7 +38,7 @@ pub(super) fn tell(
             continue;
         };
         let diagnostic = page.at(Severity::Note, code, &word.span, message);
-        let help = format!("to watch it in another way, write below this line: #@ {name}: check=proc=NAME");
+        let help = format!("to monitor it, add below this line: #@ {name}: check=proc=NAME");
         found.push(diagnostic.label(label).note(help));
     }
 }

@@ -1,5 +1,4 @@
-//! `follow=`: groups that run where a leader is; and `check=` where that was meant.
-//! Not here: asking (hands), what follows (core).
+//! Validates `follow=`, and detects a `check=` that should have been `follow=`.
 
 use super::Maker;
 use crate::address::AddressSpec;
@@ -9,21 +8,25 @@ use crate::haresources::Entry;
 use crate::watching::{Check, Url};
 use std::net::IpAddr;
 
-/// Pages that say yes on one node alone, as Patroni has them.
+/// Patroni endpoints whose result depends on the node's role.
 const OF_ONE: [&str; 7] =
     ["/primary", "/master", "/leader", "/read-write", "/standby-leader", "/standby_leader", "/replica"];
 
 impl Maker<'_> {
-    /// Tells what is amiss with what a group follows, and where it should follow.
+    /// Warns about a role-dependent `check=` URL and about a `follow=` URL that is not local.
     pub(super) fn follow(&mut self, entry: &Entry, resources: &[Resource]) {
         for about in &entry.about {
             let Some(Check::Http(url)) = &about.watching.check else { continue };
             if is_of_one(url) {
-                let message =
-                    format!("http://{url} says yes on one node alone, so `check=` stops what is healthy elsewhere");
+                let message = format!(
+                    "http://{url} succeeds on only one node, so using it in `check=` stops healthy services \
+                         on the others"
+                );
                 let diagnostic = self.page.at(Severity::Warning, "leader-checked", &about.resource.span, message);
-                let help = format!("to have the group run where it says yes, write instead: #@ follow=http://{url}");
-                self.found.push(diagnostic.label("would fail wherever that says no").note(help));
+                let help = format!(
+                    "to run the group on the node where this URL succeeds, use instead: #@ follow=http://{url}"
+                );
+                self.found.push(diagnostic.label("this health check depends on the node's role").note(help));
             }
         }
         let Some(follow) = &entry.follow else { return };
@@ -32,17 +35,19 @@ impl Maker<'_> {
             |ip: &IpAddr| resources.iter().filter_map(Resource::address).any(|AddressSpec { ip: own, .. }| own == *ip);
         let ip = url.host.parse::<IpAddr>().ok();
         if let Some(ip) = ip.filter(|ip| !ip.is_loopback()) {
-            let why = if moves(&ip) { "it moves with the group" } else { "it is that of one machine" };
-            let message = format!("every node asks its own page, and {ip} is not its own: {why}");
+            let why =
+                if moves(&ip) { "is a service address that moves with the group" } else { "belongs to a single host" };
+            let message = format!("`follow=` must query the local node, but {ip} {why}");
             let diagnostic = self.page.at(Severity::Warning, "follow-elsewhere", &follow.span, message);
             let own = Url { host: "127.0.0.1".to_owned(), ..url.clone() };
-            self.found
-                .push(diagnostic.label("every node would hear the same").note(format!("write follow=http://{own}")));
+            self.found.push(
+                diagnostic.label("every node would get the same response").note(format!("use follow=http://{own}")),
+            );
         }
     }
 }
 
-/// What is true on one node alone is a failure on every other one.
+/// Returns whether the URL depends on the node's role, so that it fails on healthy nodes with another role.
 fn is_of_one(url: &Url) -> bool {
     let path = url.path.split('?').next().unwrap_or_default().trim_end_matches('/');
     OF_ONE.iter().any(|page| path.eq_ignore_ascii_case(page))

@@ -1,5 +1,4 @@
-//! Names of groups that collide with another group.
-//! Not here: the letters of a name (extension/name.rs), which group a word means (called.rs).
+//! Detects group names that collide with another group.
 
 use super::Maker;
 use crate::called::by_resource;
@@ -15,9 +14,9 @@ impl Maker<'_> {
             Some(_) if others().any(|other| other == name) => {
                 (Severity::Error, format!("two groups have the name `{name}`"))
             }
-            // Older versions run with such names.
+            // Only a warning, because released versions accept such names.
             Some(other) => {
-                (Severity::Warning, format!("the names `{other}` and `{name}` differ only by upper case: change one"))
+                (Severity::Warning, format!("the group names `{other}` and `{name}` differ only in case; rename one"))
             }
         };
         self.found.push(self.page.at(severity, "group-name-twice", &entry.home_span, message));
@@ -30,10 +29,11 @@ impl Maker<'_> {
             let (Some(name), Some(own)) = (&entry.name, entry.words.first()) else { continue };
             if keys.get(&name.to_lowercase()).is_some_and(|key| *key != own.value) {
                 let message = format!(
-                    "the name `{name}` is also a resource of another group, so a command can act on the wrong one"
+                    "the group name `{name}` is also a resource of another group, so commands may act on the \
+                     wrong group"
                 );
                 let warning = self.page.at(Severity::Warning, "group-name-hides", &entry.home_span, message);
-                self.found.push(warning.label("give this group another name"));
+                self.found.push(warning.label("rename this group"));
             }
         }
     }

@@ -1,11 +1,9 @@
-//! What must never run on two machines at once, not even for a moment: disks that both reach, and data bases. And which disks
-//! have a file system that two machines destroy.
-//! Not here: what follows (core, group/safety.rs; groups/twice.rs).
+//! Recognises resources that must never run on two nodes at once, even briefly: shared disks and databases.
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::services;
 
-/// Beginnings of names of scripts, units and agents; by them disks are mounted, made primary or offered to others.
+/// Name prefixes of the scripts, units and agents that mount, promote or export a disk.
 const DISKS: &[&str] = &[
     "filesystem",
     "drbd",
@@ -27,7 +25,7 @@ const DISKS: &[&str] = &[
     "gfs2",
     "multipath",
 ];
-/// Data bases, by any of their names.
+/// The service names of databases.
 const DATABASES: &[&str] = &[
     "mariadb",
     "postgresql",
@@ -53,26 +51,26 @@ const DATABASES: &[&str] = &[
 /// Entries of [`DATABASES`] that store nothing, or replicate by themselves.
 const WITHOUT_LOCAL_DATA: &[&str] = &["oralsnr", "pgagent", "galera"];
 
-/// File systems of one machine. Those of networks and clusters are mounted on both; of any other name nothing is known.
+/// File systems that only one node may mount at a time.
 const OF_ONE_MACHINE: &[&str] =
     &["ext2", "ext3", "ext4", "xfs", "btrfs", "jfs", "reiserfs", "f2fs", "nilfs2", "zfs", "vfat", "ntfs", "ntfs3"];
-/// File systems of networks and clusters.
+/// Network and cluster file systems, which several nodes may mount.
 const OF_MANY: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ocfs2", "gfs2", "glusterfs", "ceph", "lustre", "beegfs", "9p"];
-/// Further types that `mount` takes.
+/// Other valid types for `mount`.
 const OTHER_TYPES: &str = "auto none bind tmpfs ramfs overlay fuse fuseblk sshfs davfs s3fs rclone virtiofs vboxsf smbfs gfs gpfs \
     cvfs vxfs acfs afs efs aznfs moosefs lizardfs juicefs pvfs2 bcachefs exfat msdos ntfs-3g hfs hfsplus ufs udf iso9660 squashfs \
     erofs ecryptfs ubifs jffs2 reiser4 minix proc sysfs devpts hugetlbfs nfsd rpc_pipefs";
-/// Options with which nothing is written to the disk, or no disk is mounted at all.
+/// Mount options that are read-only, or that mount no device.
 const HARMLESS: &[&str] = &["ro", "bind", "rbind"];
 
-/// Is it a disk that only one machine may mount, by what its line says of it?
+/// Returns whether the resource mounts a single-node file system for writing.
 pub(super) fn is_disk_of_one(resource: &Resource) -> bool {
     file_system(resource).is_some_and(|(kind, _)| OF_ONE_MACHINE.contains(&kind.as_str()))
         && !is_harmless_mount(resource)
 }
 
-/// The type of its file system, if no such type is known.
+/// Returns the resource's file system type if it is not a known one.
 pub(super) fn unknown_file_system(resource: &Resource) -> Option<String> {
     let (kind, _) = file_system(resource)?;
     let known = || OF_ONE_MACHINE.iter().chain(OF_MANY).copied().chain(OTHER_TYPES.split(' '));
@@ -80,29 +78,29 @@ pub(super) fn unknown_file_system(resource: &Resource) -> Option<String> {
     (!kind.split(',').all(is_known)).then_some(kind)
 }
 
-/// Is it a read-only or bind mount?
+/// Returns whether the resource is a read-only or bind mount.
 pub(super) fn is_harmless_mount(resource: &Resource) -> bool {
     file_system(resource).is_some_and(|(_, options)| options.split(',').any(|option| HARMLESS.contains(&option.trim())))
 }
 
-/// Is it a file system in the memory of one node?
+/// Returns whether the resource mounts an in-memory file system.
 pub(super) fn is_in_memory(resource: &Resource) -> bool {
     file_system(resource).is_some_and(|(kind, _)| matches!(kind.as_str(), "tmpfs" | "ramfs"))
 }
 
-/// Is it a disk that DRBD replicates, with or without Systole?
+/// Returns whether the resource is a DRBD disk, managed by Systole or not.
 pub(super) fn is_replicated_disk(resource: &Resource) -> bool {
     let agent = name(resource).unwrap_or_default().to_lowercase();
     agent.starts_with("drbd") || agent.starts_with("linstor") || resource.word.contains("/dev/drbd")
 }
 
-/// Is it a database that runs on one node at a time, and has files there?
+/// Returns whether the resource is a database with local files that runs on one node at a time.
 pub(super) fn is_database(resource: &Resource) -> bool {
     let exempt = |name: &str| WITHOUT_LOCAL_DATA.iter().any(|exempt| name.to_lowercase().starts_with(exempt));
     is_needed(resource) && !resource.is_disk() && !name(resource).is_some_and(exempt)
 }
 
-/// Its type and its options, where its line says them.
+/// Returns the type and mount options of a `Filesystem` resource, if it specifies a type.
 fn file_system(resource: &Resource) -> Option<(String, String)> {
     let positional = !matches!(resource.kind, ResourceKind::Ocf { .. });
     let argument = |place: usize, key: &str| {
@@ -113,7 +111,7 @@ fn file_system(resource: &Resource) -> Option<(String, String)> {
     Some((kind.to_lowercase(), argument(3, "options").unwrap_or_default()))
 }
 
-/// Warm services run on every node already.
+/// Returns whether the resource must run on only one node. Warm services are exempt: they already run everywhere.
 pub(super) fn is_needed(resource: &Resource) -> bool {
     let warm = resource.watching.warm == Some(true);
     !warm && name(resource).is_some_and(|name| keeps_data(&name.to_lowercase()))
@@ -130,7 +128,7 @@ fn name(resource: &Resource) -> Option<&str> {
 
 fn keeps_data(name: &str) -> bool {
     let service = name.rsplit_once('.').map_or(name, |(service, _)| service);
-    // One of several of its kind: postgresql@15-main.
+    // Strip the instance of a template unit, as in postgresql@15-main.
     let service = service.split('@').next().unwrap_or(service);
     is_disk(name) || DATABASES.iter().any(|base| services::same(service, base))
 }
@@ -140,12 +138,12 @@ fn is_disk(name: &str) -> bool {
 }
 
 impl Resource {
-    /// Is it a disk, or stands one on it? It can go only when nothing uses it any more.
+    /// Returns whether the resource is a disk or a layer beneath one. It can be stopped only when nothing uses it.
     pub fn is_disk(&self) -> bool {
         name(self).is_some_and(|name| is_disk(&name.to_lowercase()))
     }
 
-    /// May both machines have it at once, whatever is written to it?
+    /// Returns whether several nodes can safely use the resource at once, even for writing.
     pub fn is_for_many(&self) -> bool {
         !self.is_disk() || file_system(self).is_some_and(|(kind, _)| OF_MANY.contains(&kind.as_str()))
     }

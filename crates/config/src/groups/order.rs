@@ -1,5 +1,4 @@
-//! `nodes=`: on which nodes a group may run, best first.
-//! Not here: which of them gets it (core).
+//! Parses `nodes=`: the nodes that may run a group, in order of preference.
 
 use super::Maker;
 use crate::diagnostic::Severity;
@@ -8,7 +7,7 @@ use crate::nodes;
 use systole_core::NodeName;
 
 impl Maker<'_> {
-    /// The home comes first. Without the word all others follow, in the order of ha.cf.
+    /// Returns the group's nodes, home node first. Without `nodes=`, all other nodes follow in ha.cf order.
     pub(super) fn order(&mut self, entry: &Entry, nodes: &[NodeName]) -> Vec<NodeName> {
         let Some(named) = &entry.nodes else { return usual(&entry.home, nodes) };
         let mut order = vec![entry.home.clone()];
@@ -20,18 +19,23 @@ impl Maker<'_> {
                 Some(node) if *node == entry.home && place == 0 => {}
                 Some(node) if *node == entry.home => {
                     fault(
-                        format!("`{name}` is the home of this group"),
-                        "it comes first; or change the line above".into(),
+                        format!("`{name}` is the home node of this group, so it must come first in `nodes=`"),
+                        "list it first, or change the home node in the line above".into(),
                     );
                 }
                 Some(node) if order.contains(node) => {
-                    fault(format!("`{name}` stands here twice"), "once is enough".into())
+                    fault(format!("`{name}` is listed twice in `nodes=`"), "remove the duplicate".into())
                 }
                 Some(node) => order.push(node.clone()),
-                None if name.is_empty() => fault("a name is missing".into(), "write nodes=a,b,c without blanks".into()),
+                None if name.is_empty() => {
+                    fault("empty node name in `nodes=`".into(), "expected nodes=a,b,c without spaces".into())
+                }
                 None => {
-                    let meant = nodes::meant(nodes, name).map(|meant| format!("probably `{meant}` was meant"));
-                    fault(format!("`{name}` is no node of ha.cf"), meant.unwrap_or_else(|| "not known".into()));
+                    let meant = nodes::meant(nodes, name).map(|meant| format!("did you mean `{meant}`?"));
+                    fault(
+                        format!("node `{name}` is not defined in ha.cf"),
+                        meant.unwrap_or_else(|| "unknown node".into()),
+                    );
                 }
             }
         }

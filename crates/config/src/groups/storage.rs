@@ -1,5 +1,4 @@
-//! Where a group keeps its data, and the warning about a database that is not safe there.
-//! Not here: the names of disks and databases (once.rs), replicas (copy.rs).
+//! Classifies a group's storage, and warns about databases whose data is at risk.
 
 use super::Maker;
 use super::copy::span_of;
@@ -11,7 +10,7 @@ use std::ops::Range;
 use systole_core::level::Storage;
 use systole_core::right::CopySettings;
 
-/// A database is assumed to keep its files on a disk of its group, if there is one.
+/// Classifies a group's storage. If the group has a disk, its database is assumed to store its files there.
 pub(crate) fn of(resources: &[Resource], copy: Option<CopySettings>, follows: bool) -> Storage {
     let disks = || {
         resources
@@ -33,7 +32,7 @@ pub(crate) fn of(resources: &[Resource], copy: Option<CopySettings>, follows: bo
     }
 }
 
-/// The first database that does not replicate itself, as one with a leader does.
+/// Returns the first unreplicated database. A group that follows a leader is assumed to have its own replication.
 fn database(resources: &[Resource], follows: bool) -> Option<&Resource> {
     resources.iter().find(|resource| !follows && resource.copy.is_none() && is_database(resource))
 }
@@ -59,7 +58,8 @@ impl Maker<'_> {
                 warning("database-not-replicated", message)
                     .label("each node has its own data")
                     .note("use a synchronous replica (`postgresql-replica`, `drbd::NAME`) with a witness, or a shared disk with a fence")
-                    .note(format!("if it replicates by itself and runs on every node, write below this line: #@ {name}: warm=yes"))
+                    .note(format!("if the database has its own replication and runs on every node, add below this line: \
+                         #@ {name}: warm=yes"))
             }
             Storage::SharedDisk if !self.guards.fence => {
                 let message = format!("`{name}` is on a shared disk without a fence: a split brain corrupts its data");

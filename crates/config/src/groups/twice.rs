@@ -1,5 +1,5 @@
-//! What stands in haresources twice: a line for each machine, a resource in two groups. One line serves all
-//! nodes. A second line for the other machine gives one address to two groups.
+//! Detects duplicate groups and resources. A common mistake is to repeat a line for each node, which puts one address
+//! in two groups.
 
 use super::Maker;
 use super::once::{is_disk_of_one, is_needed};
@@ -15,18 +15,18 @@ use systole_core::{GroupId, NodeName};
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     services: BTreeMap<String, Holder>,
-    /// Lines by their group, with the words behind the node.
+    /// The first definition of each group.
     lines: BTreeMap<GroupId, Line>,
-    /// All that a group runs, with the place of its line and its home.
+    /// Maps each group's set of resources to its position and home node.
     wholes: BTreeMap<BTreeSet<String>, (Range<usize>, NodeName)>,
 }
 
-/// The group that has it.
+/// The group in which a resource was seen.
 #[derive(Debug, Clone)]
 struct Holder {
     key: String,
     home: NodeName,
-    /// There it runs on every node, wherever the group is.
+    /// The resource has `warm=yes` in that group.
     warm: bool,
 }
 
@@ -38,7 +38,7 @@ struct Line {
 }
 
 impl Maker<'_> {
-    /// Is there a group of that name already? Then it is told.
+    /// Reports an error and returns true if a group with this ID already exists.
     pub(super) fn twin(&mut self, entry: &Entry, first: &Spanned<String>, id: GroupId) -> bool {
         let words: Vec<String> = entry.words.iter().map(|word| word.value.clone()).collect();
         let Some(other) = self.seen.lines.get(&id) else {
@@ -49,23 +49,29 @@ impl Maker<'_> {
         let key = &first.value;
         let number = self.number(&other.place);
         let diagnostic = if other.key != *key {
-            let why =
-                format!("the digests of `{key}` and of `{}` are the same by chance; change one of them", other.key);
+            let why = format!(
+                "the groups `{key}` and `{}` have the same ID (a hash collision); change the first resource \
+                     of one",
+                other.key
+            );
             self.page.at(Severity::Error, "group-twice", &first.span, why)
         } else if other.words == words {
-            let message = format!("this group stands in line {number} already: one line serves all nodes");
+            let message = format!("this group is already defined on line {number}; one line covers all nodes");
             self.deleted(entry, Severity::Error, "group-twice", message)
         } else {
-            let message = format!("`{key}` is the first of line {number} already, and can be in one group only");
+            let message = format!(
+                "`{key}` is already the first resource on line {number}; each group must start with a different \
+                 resource"
+            );
             let more: Vec<&str> = words.iter().filter(|word| !other.words.contains(word)).map(String::as_str).collect();
-            // Mail may leave from any number of groups, and ties none of them together.
+            // Any number of groups may use `MailTo`, so do not suggest merging them.
             let mail = key.split("::").next() == Some("MailTo");
             let label = if more.is_empty() {
-                format!("delete this line; line {number} has all of it")
+                format!("delete this line; line {number} already has all its resources")
             } else if let (true, Some(own)) = (mail, more.first()) {
-                format!("begin the line with a word that only it has: `{own}`")
+                format!("start the line with a resource that is unique to it: `{own}`")
             } else {
-                format!("write `{}` at the end of line {number}, and delete this one", more.join(" "))
+                format!("append `{}` to line {number}, and delete this line", more.join(" "))
             };
             self.page.at(Severity::Error, "group-twice", &first.span, message).label(label)
         };
@@ -73,30 +79,30 @@ impl Maker<'_> {
         true
     }
 
-    /// The same thing in two lines. Where these have different homes both machines run it from the first moment on. Most services
-    /// bear that, each with its own data; one address or one disk does not.
+    /// Reports resources that are in two groups. If the home nodes differ, both nodes run the resource. Most services
+    /// tolerate that, but an address or a disk does not.
     pub(super) fn once(&mut self, entry: &Entry, resources: &[Resource], key: &str) {
         let whole: BTreeSet<String> = resources.iter().filter_map(Resource::identity).collect();
         let alone = |resource: &Resource| matches!(resource.kind, ResourceKind::Address) || is_disk_of_one(resource);
         if resources.len() == entry.words.len() && !whole.is_empty() {
             if let Some((place, home)) = self.seen.wholes.get(&whole) {
                 let (elsewhere, number) = (*home != entry.home, self.number(place));
-                let message = format!("this line runs the same as line {number}: one line serves all nodes");
+                let message = format!("this line has the same resources as line {number}; one line covers all nodes");
                 let diagnostic = match (elsewhere, resources.iter().any(alone)) {
                     (true, true) => self.deleted(entry, Severity::Error, "resource-twice", message),
                     (false, _) => self.deleted(entry, Severity::Warning, "resource-twice", message),
-                    // Each machine may have its own on purpose.
+                    // One instance per node may be intentional, so offer no fix.
                     (true, false) => self
                         .page
                         .at(Severity::Warning, "resource-twice", &entry.home_span, message)
-                        .label("with this one both machines run it from the start"),
+                        .label("both nodes will run these resources at the same time"),
                 };
                 self.found.push(diagnostic);
                 return;
             }
             self.seen.wholes.insert(whole, (entry.home_span.clone(), entry.home.clone()));
         }
-        // Words that name nothing are told already, and have no resource.
+        // Skip words that did not resolve to a resource; they have already been reported.
         let mut words = entry.words.iter();
         for resource in resources {
             let Some(word) = words.find(|word| word.value == resource.word) else { break };
@@ -111,17 +117,17 @@ impl Maker<'_> {
         }
     }
 
-    /// A line that says nothing new. As a remark it loses no word.
+    /// Reports a redundant line. The fix comments it out, so that no text is lost.
     fn deleted(&self, entry: &Entry, severity: Severity, code: &'static str, message: String) -> Diagnostic {
         let home = &entry.home_span;
         let diagnostic = self.page.at(severity, code, home, message).label("delete this line");
-        // A `#` hides one line of the file, and `#@` lines below would speak of the group above.
-        // Where a node is in doubt, that of this line may be the only one that is right.
+        // Offer no fix for a continued line or one with `#@` settings: `#` disables only one line, and the settings
+        // would attach to the previous group. If any node name is unknown, this line may be the only correct one.
         let doubtful = self.found.iter().any(|told| told.code == "unknown-node");
         if doubtful || !entry.is_alone(self.page) {
             return diagnostic;
         }
-        let assumption = format!("line {} is not needed: the one above it serves all nodes", self.number(home));
+        let assumption = format!("line {} is redundant, because an earlier line covers all nodes", self.number(home));
         self.page.fixed(diagnostic, vec![(home.start..home.start, "#".to_owned())], assumption)
     }
 
@@ -130,25 +136,27 @@ impl Maker<'_> {
     }
 }
 
-/// What people should know of a resource that stands in two groups: severity, message, label. Nothing where both can do with it: a
-/// service is started once on a machine, and stopped by the last group that has it there.
+/// Returns the severity, message and label for a duplicate resource, or `None` if sharing is harmless: a node starts a
+/// shared service once, and stops it with the last group that uses it.
 fn said_of(resource: &Resource, here: &Holder, other: &Holder) -> Option<(Severity, String, String)> {
-    let (name, also) = (&resource.word, format!("also in the group `{}`", other.key));
+    let (name, also) = (&resource.word, format!("also in group `{}`", other.key));
     let (is_address, apart) = (matches!(resource.kind, ResourceKind::Address), here.home != other.home);
     if other.key == here.key {
-        return Some((Severity::Warning, format!("`{name}` stands twice in this group"), String::new()));
+        return Some((Severity::Warning, format!("`{name}` is listed twice in this group"), String::new()));
     }
     if apart && (is_address || is_disk_of_one(resource)) {
-        let message = format!("`{name}` is in two groups with different homes: both machines would have it at once");
-        return Some((Severity::Error, message, format!("{also}: one line serves all nodes")));
+        let message =
+            format!("`{name}` is in two groups with different home nodes, so it would be active on both nodes at once");
+        return Some((Severity::Error, message, format!("{also}; one line covers all nodes")));
     }
     if here.warm && other.warm {
         return None;
     }
     if is_address || !resource.is_for_many() {
-        let message = format!("`{name}` is in two groups; when one of them moves, it is stopped under the other");
+        let message = format!("`{name}` is in two groups; moving one group stops it while the other still needs it");
         return Some((Severity::Warning, message, also));
     }
-    let message = format!("`{name}` is in two groups with different homes: each machine has data of its own");
+    let message =
+        format!("`{name}` is in two groups with different home nodes, so each node runs it with separate data");
     (apart && is_needed(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
 }

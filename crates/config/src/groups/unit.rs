@@ -1,5 +1,4 @@
-//! systemd units that exist and will not start, or not by that name for long.
-//! Not here: words that name nothing (lookup.rs), units that start at boot (groups/boot.rs).
+//! Reports systemd units that exist but may not start: templates, masked units and aliases.
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Page, Severity};
@@ -21,22 +20,22 @@ pub(super) fn tell(
     let name = word.rsplit_once(':').map_or(word, |(_, name)| name);
     match &resource.kind {
         ResourceKind::Systemd { unit } if unit.contains("@.") => {
-            let message = format!("`{name}` is a template: systemd starts nothing without the name of an instance");
+            let message = format!("`{name}` is a systemd template unit, which cannot start without an instance name");
             let diagnostic = page.at(Severity::Warning, "unit-without-instance", span, message);
-            found.push(diagnostic.label(format!("write `{name}NAME`, as `{name}office` for office.conf")));
+            found.push(diagnostic.label(format!("use `{name}NAME`, for example `{name}office` for office.conf")));
         }
         ResourceKind::Systemd { unit } if !catalogue.units.contains(&full(name)) && catalogue.units.contains(unit) => {
             let own = unit.strip_suffix(".service").unwrap_or(unit);
-            let message =
-                format!("`{name}` is another name of `{own}`, which systemd knows only while that is enabled");
+            let message = format!("`{name}` is an alias of `{own}` that exists only while the unit is enabled");
             let diagnostic = page.at(Severity::Note, "unit-other-name", span, message);
-            found.push(diagnostic.label(format!("write `{own}`")));
+            found.push(diagnostic.label(format!("use `{own}`")));
         }
-        // Debian's scripts hand their work to systemd.
+        // Debian's init scripts delegate to systemd.
         ResourceKind::Lsb { path } if catalogue.systemd_runs => {
             let unit = format!("{}.service", path.file_name().unwrap_or_default().to_string_lossy());
             if catalogue.masked.contains(&unit) {
-                let message = format!("`{name}` is masked on this machine: its script will not start it either");
+                let message =
+                    format!("`{name}` is masked in systemd on this node, so its init script cannot start it either");
                 let diagnostic = page.at(Severity::Warning, "unit-masked", span, message);
                 found.push(diagnostic.note(format!("on each node: systemctl unmask {name}")));
             }

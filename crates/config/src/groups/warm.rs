@@ -1,12 +1,11 @@
-//! `warm=yes`: services that run on every node that may take their group, so that only the address moves.
-//! Not here: when they are started and stopped (core), how (hands).
+//! Applies and validates `warm=yes`: services that run on all of a group's nodes, so that only the address moves.
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Page, Severity};
 use crate::haresources::Entry;
 use crate::watching::Monitor;
 
-/// Gives what a `#@ warm=` line says to every service of the group; a line about one of them goes before it.
+/// Applies a group-level `warm=` to every service. Per-resource settings override it later.
 pub(super) fn of_group(entry: &Entry, resources: &mut [Resource]) {
     let Some(warm) = &entry.warm else { return };
     for resource in resources.iter_mut().filter(|r| is_service(r)) {
@@ -14,7 +13,7 @@ pub(super) fn of_group(entry: &Entry, resources: &mut [Resource]) {
     }
 }
 
-/// Has the group a warm service? Tells what is amiss with the words about it.
+/// Validates the `warm=` settings. Returns whether the group has a warm service.
 pub(super) fn check(page: Page<'_>, entry: &Entry, resources: &[Resource], found: &mut Vec<Diagnostic>) -> bool {
     let one = entry.about.iter().find(|about| about.watching.warm == Some(true)).map(|about| &about.resource.span);
     let all = entry.warm.as_ref().filter(|warm| warm.value).map(|warm| &warm.span);
@@ -24,16 +23,23 @@ pub(super) fn check(page: Page<'_>, entry: &Entry, resources: &[Resource], found
     };
     let warm = |r: &&Resource| r.watching.warm == Some(true);
     if !resources.iter().any(is_service) {
-        let message = "the group above has no service that could run on both nodes".to_owned();
-        tell(Severity::Error, "warm-without-service", message, "it has nothing but addresses and mail");
+        let message = "`warm=yes` requires a service, but this group has none".to_owned();
+        tell(Severity::Error, "warm-without-service", message, "the group has only addresses and `MailTo`");
     } else if !resources.iter().any(|r| r.kind == ResourceKind::Address) {
-        let message = "the group above has no address: with its services on every node nothing would move".to_owned();
-        tell(Severity::Error, "warm-without-address", message, "no group is needed for what runs everywhere");
+        let message = "`warm=yes` requires a service address, or the group has nothing to fail over".to_owned();
+        tell(
+            Severity::Error,
+            "warm-without-address",
+            message,
+            "add an address, or start the services from the init system",
+        );
     }
     if let Some(resource) = resources.iter().filter(warm).find(|r| r.watching.monitor == Some(Monitor::Off)) {
-        let message =
-            format!("`{}` is warm and not watched: a node where it is dead would take the group", resource.word);
-        tell(Severity::Warning, "warm-unwatched", message, "leave `monitor=off` out");
+        let message = format!(
+            "`{}` has `warm=yes` but is not monitored, so the group could move to a node where it has failed",
+            resource.word
+        );
+        tell(Severity::Warning, "warm-unwatched", message, "remove `monitor=off`");
     }
     resources.iter().any(|r| warm(&r))
 }

@@ -1,6 +1,6 @@
-//! Several directives in one line: their line ends were lost in a copy from a web page, or by `echo >>` behind a last line that had
-//! none. Each is read as if it had a line of its own; one value of many would otherwise be the next directive.
-//! Not here: what a directive does.
+//! Splits a line that contains several directives. Line breaks get lost when text is copied from a web page, or
+//! appended with `echo >>` to a file without a final newline. Without splitting, the next directive would be read as a
+//! value.
 
 use crate::address::is_interface_name;
 use crate::directives::{DIRECTIVES, Directive, Form, directive};
@@ -16,7 +16,7 @@ pub(crate) enum NodeLines {
     Whole,
 }
 
-/// The directives of a line with their values.
+/// Splits a line into directives, each with its values.
 pub(super) fn statements(mut line: Vec<Word>) -> Vec<Vec<Word>> {
     let mut all = Vec::new();
     while let Some((one, rest)) = cut(&line) {
@@ -27,7 +27,7 @@ pub(super) fn statements(mut line: Vec<Word>) -> Vec<Vec<Word>> {
     all
 }
 
-/// The first directive with its values, and what follows it; nothing where that is all.
+/// Splits off the first directive. Returns `None` if the line has only one.
 fn cut(line: &[Word]) -> Option<(Vec<Word>, Vec<Word>)> {
     let first = directive(&line.first()?.text).filter(|first| first.form != Form::Line)?;
     (1..line.len()).find_map(|at| {
@@ -35,7 +35,7 @@ fn cut(line: &[Word]) -> Option<(Vec<Word>, Vec<Word>)> {
         if at > 1 && directive(&word.text).is_some_and(|second| begins(second, behind)) {
             return Some((before.to_vec(), line[at..].to_vec()));
         }
-        // `onnode`: the last word of one line and the first of the next have become one.
+        // The last word of one line may have merged with the first of the next, as in `onnode`.
         let (head, name) = DIRECTIVES.iter().find_map(|second| {
             let head = word.text.strip_suffix(second.name).filter(|head| !head.is_empty() && word.clean)?;
             (is_value(first, head, second) && begins(second, behind)).then_some((head, second.name))
@@ -48,10 +48,10 @@ fn cut(line: &[Word]) -> Option<(Vec<Word>, Vec<Word>)> {
     })
 }
 
-/// Can these words be the values of that directive?
+/// Returns whether `values` are plausible values for the directive `second`.
 fn begins(second: &Directive, values: &[Word]) -> bool {
     let Some(value) = values.first().map(|word| word.text.as_str()) else { return false };
-    // It may have grown together with the line after it, too.
+    // The value may in turn have merged with a third directive.
     let heads = DIRECTIVES.iter().filter_map(|third| value.strip_suffix(third.name)).filter(|head| !head.is_empty());
     std::iter::once(value).chain(heads).any(|value| fits(second, value, values))
 }
@@ -71,12 +71,12 @@ fn fits(second: &Directive, value: &str, values: &[Word]) -> bool {
         Form::Only(allowed) => allowed.contains(&value),
         Form::PingGroup => values.len() > 1,
         Form::Facility => value == "none" || value.starts_with("local") || value == "daemon",
-        // Words such as `cluster` may be names.
+        // Require a path, because directives such as `cluster` are also plausible host names.
         Form::Line => values.iter().take(2).any(path),
     }
 }
 
-/// Is this surely a whole value of the first directive, and what follows it no part of that?
+/// Returns whether `head` is clearly a complete value of `first`, so that the suffix must be the directive `second`.
 fn is_value(first: &Directive, head: &str, second: &Directive) -> bool {
     match first.form {
         Form::Time => duration::parse(head).is_ok(),
@@ -84,9 +84,9 @@ fn is_value(first: &Directive, head: &str, second: &Directive) -> bool {
         Form::Failback | Form::NiceFailback | Form::Boolean => truth(head).is_some() || head == "legacy",
         Form::Devices => head.ends_with(|c: char| c.is_ascii_digit()),
         Form::Ucast | Form::Ucast6 | Form::Pings | Form::PingGroup => head.parse::<IpAddr>().is_ok(),
-        // No host name ends like the first half of `lb1-udp`.
+        // A host name cannot end in a separator, so `lb1-udp` is one name.
         Form::Nodes if head.ends_with(['-', '_', '.']) => false,
-        // A host may be called `mynode`, and hardly `betabcast`.
+        // `mynode` is a plausible host name, but `betabcast` is not.
         Form::Nodes => matches!(second.form, Form::Devices | Form::Time | Form::Ttys | Form::Failback | Form::Ucast),
         _ => false,
     }

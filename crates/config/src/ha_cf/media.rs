@@ -1,5 +1,5 @@
-//! The lines that open media: bcast, mcast, ucast, serial, and the port and speed that go before them.
-//! Not here: opening anything. A medium that is not there now is a warning: it is tried again while the node runs.
+//! Parses the link directives (bcast, mcast, ucast, serial), `udpport` and `baud`. A missing device is only a warning,
+//! because the daemon keeps trying to open it.
 
 use super::Parser;
 use crate::address::is_interface_name;
@@ -32,7 +32,7 @@ impl Parser<'_> {
 
     fn add(&mut self, value: Medium, span: Range<usize>) {
         if self.file.media.iter().any(|m| m.value == value) {
-            self.warn("medium-twice", &span, "this link was already given; once is enough");
+            self.warn("medium-twice", &span, "duplicate link; remove it");
         } else {
             self.file.media.push(Spanned { value, span });
         }
@@ -42,7 +42,7 @@ impl Parser<'_> {
         let Some(value) = self.last(directive, values) else { return };
         let Some(port) = self.port_number(value) else { return };
         self.file.port = port;
-        // Media before it that have this port already lose nothing.
+        // Earlier links need no warning if they already use this port.
         let other = |m: &Medium| match m {
             Medium::Bcast { port: used, .. } | Medium::Ucast { port: used, .. } | Medium::Ucast6 { port: used, .. } => {
                 *used != port
@@ -50,7 +50,7 @@ impl Parser<'_> {
             _ => false,
         };
         if self.file.media.iter().any(|m| other(&m.value)) {
-            self.warn("too-late", &word.span, "`udpport` counts only for the links after it; move it before them");
+            self.warn("too-late", &word.span, "`udpport` applies only to links defined after it; move it above them");
         }
     }
 
@@ -60,39 +60,43 @@ impl Parser<'_> {
             Some(speed) => self.baud = speed,
             None => {
                 let speeds: Vec<String> = SPEEDS.iter().map(u32::to_string).collect();
-                let message = format!("`{}` is no speed of a serial line", value.text);
-                self.complain("bad-number", value, message, format!("one of: {}", speeds.join(", ")));
+                let message = format!("unsupported baud rate `{}`", value.text);
+                self.complain("bad-number", value, message, format!("expected one of: {}", speeds.join(", ")));
             }
         }
         let speed = self.baud;
         if self.file.media.iter().any(|m| matches!(m.value, Medium::Serial { baud, .. } if baud != speed)) {
-            self.warn("too-late", &word.span, "`baud` counts only for the serial lines after it; move it before them");
+            self.warn(
+                "too-late",
+                &word.span,
+                "`baud` applies only to serial links defined after it; move it above them",
+            );
         }
     }
 
     fn port_number(&mut self, word: &Word) -> Option<u16> {
         let port = word.text.parse().ok().filter(|port| *port > 0);
         if port.is_none() {
-            self.complain("bad-number", word, format!("`{}` is no UDP port", word.text), "1 to 65535");
+            self.complain("bad-number", word, format!("invalid UDP port `{}`", word.text), "expected 1 to 65535");
         }
         port
     }
 
-    /// Checks a device; `None` when it cannot be one.
+    /// Validates an interface. Returns `None` if its name is invalid.
     fn device(&mut self, word: &Word, broadcast: bool) -> Option<String> {
         if !is_interface_name(&word.text) {
-            let message = format!("`{}` cannot be a network interface", word.text);
-            self.complain("bad-interface", word, message, "at most 15 letters, no `/` and no `:`");
+            let message = format!("invalid interface name `{}`", word.text);
+            self.complain("bad-interface", word, message, "expected at most 15 characters, without `/` or `:`");
             return None;
         }
         let known = &self.around.interfaces;
         match known.iter().find(|i| i.name == word.text) {
             Some(fact) if broadcast && !fact.has_broadcast => {
-                let message = format!("interface `{}` cannot broadcast", word.text);
+                let message = format!("interface `{}` does not support broadcast", word.text);
                 self.found.push(
                     self.page
                         .at(Severity::Warning, "no-broadcast", &word.span, message)
-                        .note("use ucast or mcast on it"),
+                        .note("use `ucast` or `mcast` on this interface"),
                 );
             }
             Some(_) => {}
@@ -105,7 +109,8 @@ impl Parser<'_> {
     fn bcast(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
         if directive.name == "udp" {
             let devices: Vec<&str> = values.iter().map(|v| v.text.as_str()).collect();
-            let diagnostic = self.page.at(Severity::Warning, "old-name", &word.span, "`udp` is an old name of `bcast`");
+            let diagnostic =
+                self.page.at(Severity::Warning, "old-name", &word.span, "`udp` is a deprecated alias of `bcast`");
             self.found.push(diagnostic.suggest(format!("bcast {}", devices.join(" "))));
         }
         for value in values {
@@ -115,14 +120,14 @@ impl Parser<'_> {
         }
     }
 
-    /// A line with a fixed number of values.
+    /// Returns the values if there are exactly `N`. Otherwise reports an error.
     fn exactly<'w, const N: usize>(&mut self, word: &Word, values: &'w [Word], form: &str) -> Option<&'w [Word; N]> {
         let exact = <&[Word; N]>::try_from(values).ok();
         if exact.is_none() {
             let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
-            let message = format!("`{}` takes {N} values, here are {}", word.text, values.len());
+            let message = format!("`{}` takes {N} values, but has {}", word.text, values.len());
             let diagnostic = self.page.at(Severity::Error, "wrong-count", &span, message);
-            self.found.push(diagnostic.label(format!("the form is: {} {form}", word.text)));
+            self.found.push(diagnostic.label(format!("expected: {} {form}", word.text)));
         }
         exact
     }
@@ -133,8 +138,8 @@ impl Parser<'_> {
         };
         let address = group.text.parse().ok().filter(Ipv4Addr::is_multicast);
         if address.is_none() {
-            let message = format!("`{}` is no multicast address", group.text);
-            self.complain("bad-address", group, message, "224.0.0.0 to 239.255.255.255");
+            let message = format!("`{}` is not a multicast address", group.text);
+            self.complain("bad-address", group, message, "expected 224.0.0.0 to 239.255.255.255");
         }
         let checked =
             (self.device(device, false), address, self.port_number(port), self.hops(ttl), self.loopback(back));
@@ -149,8 +154,8 @@ impl Parser<'_> {
         };
         let address = group.text.parse().ok().filter(Ipv6Addr::is_multicast);
         if address.is_none() {
-            let message = format!("`{}` is no IPv6 multicast address", group.text);
-            self.complain("bad-address", group, message, "it begins with ff");
+            let message = format!("`{}` is not an IPv6 multicast address", group.text);
+            self.complain("bad-address", group, message, "expected an address in ff00::/8");
         }
         let checked =
             (self.device(device, false), address, self.port_number(port), self.hops(hops), self.loopback(back));
@@ -165,8 +170,8 @@ impl Parser<'_> {
             self.complain(
                 "bad-number",
                 word,
-                format!("`{}` is no ttl for beats", word.text),
-                "0 to 4; 1 stays in the network",
+                format!("invalid multicast TTL `{}`", word.text),
+                "expected 0 to 4; 1 keeps heartbeats in the local network",
             );
         }
         value
@@ -177,7 +182,12 @@ impl Parser<'_> {
             "0" => Some(false),
             "1" => Some(true),
             _ => {
-                self.complain("bad-number", word, format!("`{}` is no value for loop", word.text), "0 or 1");
+                self.complain(
+                    "bad-number",
+                    word,
+                    format!("invalid multicast loopback flag `{}`", word.text),
+                    "expected 0 or 1",
+                );
                 None
             }
         }
@@ -193,7 +203,7 @@ impl Parser<'_> {
                 Severity::Error,
                 "bad-address",
                 &host.span,
-                format!("`{}` is of the other kind of IP", host.text),
+                format!("`{}` has the wrong IP version: use `ucast` for IPv4 and `ucast6` for IPv6", host.text),
             );
             self.found.push(diagnostic.suggest(format!("{other} {device} {}", host.text)));
             return;
@@ -201,7 +211,7 @@ impl Parser<'_> {
         let own = |ip: IpAddr| self.around.interfaces.iter().flat_map(|i| &i.networks).any(|(own, _)| *own == ip);
         if host.text.parse().is_ok_and(own) {
             // Pairs share one ha.cf that names both addresses; each node leaves out its own.
-            let message = format!("`{}` is an address of this machine; the line counts on the other node", host.text);
+            let message = format!("`{}` is this node's own address, so only the peer uses this line", host.text);
             self.found.push(self.page.at(Severity::Note, "own-address", &host.span, message));
             return;
         }
@@ -211,27 +221,29 @@ impl Parser<'_> {
         self.add(medium, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));
     }
 
-    /// A packet leaves by the interface that the line names. Behind another network nobody has the address.
+    /// Warns if the peer's address is in the subnet of another interface. Packets always leave through `device`, so
+    /// they would not arrive.
     fn wrong_network(&mut self, device: &str, host: &Word) {
         let Ok(ip) = host.text.parse::<IpAddr>() else { return };
         let Some(right) = self.around.other_network(device, ip) else { return };
-        let message = format!("no beat arrives this way: `{ip}` is in the network of {}, not of {device}", right.name);
+        let message =
+            format!("heartbeats cannot reach `{ip}` through {device}: the address is in the subnet of {}", right.name);
         let named = self.around.interfaces.iter().filter(|i| i.name == device);
         let mut own = named.flat_map(|i| &i.networks).filter(|(own, _)| own.is_ipv4() == ip.is_ipv4());
         let has = match own.next() {
             Some((own, prefix)) => {
-                format!("{device} has {own}/{prefix}: write the other node's address in that network")
+                format!("{device} has {own}/{prefix}; use the peer's address in that subnet")
             }
-            None => format!("{device} has no address of this kind now"),
+            None => format!("{device} currently has no address of this IP version"),
         };
         let diagnostic = self.page.at(Severity::Warning, "wrong-network", &host.span, message);
-        self.found.push(diagnostic.label(format!("write `{} {ip}`, or another address", right.name)).note(has));
+        self.found.push(diagnostic.label(format!("use `{} {ip}`, or change the address", right.name)).note(has));
     }
 
     fn serial(&mut self, word: &Word) {
         if !word.text.starts_with('/') {
-            let message = format!("`{}` is no path of a serial port", word.text);
-            self.complain("bad-path", word, message, format!("probably /dev/{}", word.text));
+            let message = format!("serial port `{}` must be an absolute path", word.text);
+            self.complain("bad-path", word, message, format!("did you mean /dev/{}?", word.text));
             return;
         }
         let tty = PathBuf::from(&word.text);
@@ -244,12 +256,12 @@ impl Parser<'_> {
                     Severity::Warning,
                     "no-tty",
                     &word.span,
-                    format!("there is no serial port `{}` here now", word.text),
+                    format!("serial port `{}` does not exist on this node", word.text),
                 )
                 .label("not found")
-                .note("the node starts without it and tries it again while it runs");
+                .note("the daemon starts without this link and keeps trying to open it");
             if let Some(near) = near {
-                diagnostic = diagnostic.note(format!("there is `{near}`"));
+                diagnostic = diagnostic.note(format!("did you mean `{near}`?"));
             }
             self.found.push(diagnostic);
         }
@@ -257,7 +269,7 @@ impl Parser<'_> {
     }
 }
 
-/// An interface that is not there now: a warning, since it may come.
+/// Builds the diagnostic for a missing interface. It is a warning, because the interface may appear later.
 pub(crate) fn missing_interface(
     page: crate::diagnostic::Page<'_>,
     around: &crate::surroundings::Surroundings,
@@ -266,10 +278,10 @@ pub(crate) fn missing_interface(
 ) -> Diagnostic {
     let names: Vec<&str> = around.interfaces.iter().map(|i| i.name.as_str()).collect();
     let diagnostic = page
-        .at(Severity::Warning, "no-interface", span, format!("there is no network interface `{name}` here now"))
-        .note(format!("the interfaces of this machine are: {}", names.join(", ")));
+        .at(Severity::Warning, "no-interface", span, format!("network interface `{name}` does not exist on this node"))
+        .note(format!("available interfaces: {}", names.join(", ")));
     match nearest(name, names.iter().copied().filter(|n| *n != "lo")) {
-        Some(near) => diagnostic.label(format!("probably `{near}` was meant")),
+        Some(near) => diagnostic.label(format!("did you mean `{near}`?")),
         None => diagnostic.label("not found"),
     }
 }

@@ -1,5 +1,4 @@
-//! Single values of ha.cf: nodes, times, switches, paths, facilities.
-//! Not here: media, ping nodes.
+//! Parses the simple values of ha.cf: node names, durations, booleans, paths and syslog facilities.
 
 use super::Parser;
 use crate::diagnostic::Severity;
@@ -53,7 +52,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Checks the value of a directive that has no effect, so that a typo is still seen.
+    /// Validates the value of an ignored directive, so that typos are still reported.
     pub(super) fn plausible(&mut self, directive: &Directive, values: &[Word]) -> bool {
         let before = self.found.len();
         match directive.form {
@@ -64,13 +63,13 @@ impl Parser<'_> {
                 if let Some(word) = self.last(directive, values)
                     && let Err(error) = duration::parse(&word.text)
                 {
-                    self.complain("bad-time", word, format!("`{}` is no time", word.text), error.to_string());
+                    self.complain("bad-time", word, format!("invalid duration `{}`", word.text), error.to_string());
                 }
             }
             Form::Only(allowed) => {
                 for word in values.iter().filter(|v| !allowed.contains(&v.text.as_str())) {
-                    let message = format!("`{}` does not take `{}`", directive.name, word.text);
-                    self.complain("bad-value", word, message, format!("one of: {}", allowed.join(", ")));
+                    let message = format!("invalid value for `{}`: `{}`", directive.name, word.text);
+                    self.complain("bad-value", word, message, format!("expected one of: {}", allowed.join(", ")));
                 }
             }
             _ => {}
@@ -82,11 +81,11 @@ impl Parser<'_> {
         for word in values {
             match NodeName::new(&word.text) {
                 Err(error) => {
-                    let message = format!("`{}` cannot be a node name", word.text);
+                    let message = format!("invalid node name `{}`", word.text);
                     self.complain("bad-node-name", word, message, error.to_string());
                 }
                 Ok(name) if self.file.nodes.iter().any(|n| n.value == name) => {
-                    self.warn("node-twice", &word.span, format!("node `{name}` was already given"));
+                    self.warn("node-twice", &word.span, format!("node `{name}` is listed twice"));
                 }
                 Ok(value) => self.file.nodes.push(Spanned { value, span: word.span.clone() }),
             }
@@ -100,9 +99,9 @@ impl Parser<'_> {
             Err(error) => {
                 let diagnostic = self
                     .page
-                    .at(Severity::Error, "bad-time", &word.span, format!("`{}` is no time", word.text))
+                    .at(Severity::Error, "bad-time", &word.span, format!("invalid duration `{}`", word.text))
                     .label(error.to_string())
-                    .note("a time is a number of seconds (2, 0.5) or has a unit: 250us, 500ms, 10s, 1m, 1h");
+                    .note("use seconds (2, 0.5) or a number with a unit: 250us, 500ms, 10s, 1m, 1h");
                 self.found.push(diagnostic);
             }
         }
@@ -112,8 +111,8 @@ impl Parser<'_> {
         let word = self.last(directive, values)?;
         let value = truth(&word.text);
         if value.is_none() {
-            let message = format!("`{}` is neither on nor off", word.text);
-            self.complain("bad-value", word, message, "true, on, yes, y, 1 or false, off, no, n, 0");
+            let message = format!("invalid boolean `{}`", word.text);
+            self.complain("bad-value", word, message, "expected on or off (also true/false, yes/no, y/n, 1/0)");
         }
         value
     }
@@ -125,9 +124,9 @@ impl Parser<'_> {
             Some(false) => Some(Failback::Off),
             None if word.text.eq_ignore_ascii_case("legacy") => Some(Failback::Legacy),
             None => {
-                let message = format!("`auto_failback` does not take `{}`", word.text);
-                self.complain("bad-value", word, message, "on, off or legacy");
-                // What was meant is not known; that the directive is there is.
+                let message = format!("invalid value for `auto_failback`: `{}`", word.text);
+                self.complain("bad-value", word, message, "expected on, off or legacy");
+                // Use a placeholder, so that the directive is not also reported as missing.
                 Some(Failback::Legacy)
             }
         };
@@ -138,7 +137,7 @@ impl Parser<'_> {
         let (failback, text) = if value { (Failback::Off, "off") } else { (Failback::Legacy, "legacy") };
         self.file.failback = Some(failback);
         let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
-        let message = format!("`nice_failback` is an old name; this line means `auto_failback {text}`");
+        let message = format!("`nice_failback` is deprecated; this line means `auto_failback {text}`");
         let diagnostic =
             self.page.at(Severity::Warning, "old-name", &span, message).suggest(format!("auto_failback {text}"));
         self.found.push(diagnostic);
@@ -151,7 +150,12 @@ impl Parser<'_> {
                 Some((name, value)) => self.file.environment.push((name.to_owned(), value.to_owned())),
                 None => {
                     let message = format!("`{}` is not of the form NAME=VALUE", word.text);
-                    self.complain("bad-value", word, message, "a name has letters, digits and `_`");
+                    self.complain(
+                        "bad-value",
+                        word,
+                        message,
+                        "a variable name may contain only letters, digits and `_`",
+                    );
                 }
             }
         }
@@ -162,7 +166,7 @@ impl Parser<'_> {
         if word.text.starts_with('/') {
             return Some(PathBuf::from(&word.text));
         }
-        let message = format!("`{}` needs a full path", directive.name);
+        let message = format!("`{}` needs an absolute path", directive.name);
         self.complain("bad-path", word, message, "does not begin with `/`");
         None
     }
@@ -190,18 +194,18 @@ impl Parser<'_> {
             return;
         }
         let label = nearest(&name, FACILITIES.iter().copied()).map_or_else(
-            || format!("one of: {}", FACILITIES.join(", ")),
-            |near| format!("probably `{near}` was meant"),
+            || format!("expected one of: {}", FACILITIES.join(", ")),
+            |near| format!("did you mean `{near}`?"),
         );
-        self.complain("bad-facility", word, format!("syslog has no facility `{}`", word.text), label);
+        self.complain("bad-facility", word, format!("unknown syslog facility `{}`", word.text), label);
     }
 
     fn whole(&mut self, directive: &Directive, values: &[Word], max: u32) -> Option<u32> {
         let word = self.last(directive, values)?;
         let value = word.text.parse().ok().filter(|value| *value <= max);
         if value.is_none() {
-            let message = format!("`{}` does not take `{}`", directive.name, word.text);
-            self.complain("bad-number", word, message, format!("a whole number from 0 to {max}"));
+            let message = format!("invalid value for `{}`: `{}`", directive.name, word.text);
+            self.complain("bad-number", word, message, format!("expected an integer from 0 to {max}"));
         }
         value
     }
@@ -212,7 +216,7 @@ impl Parser<'_> {
             "debug" => self.file.logging.debug = value,
             _ if value == 0 => {
                 if let Some(word) = values.last() {
-                    self.complain("bad-number", word, "`rtprio` 0 is no real-time priority", "1 to 99");
+                    self.complain("bad-number", word, "`rtprio` cannot be 0", "expected 1 to 99");
                 }
             }
             _ => self.file.realtime.priority = Some(value),
@@ -225,7 +229,7 @@ fn is_variable(name: &str) -> bool {
         && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
-/// The booleans of ha.cf, case ignored.
+/// Parses a boolean, ignoring case.
 pub(crate) fn truth(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "y" | "1" => Some(true),

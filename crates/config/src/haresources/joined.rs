@@ -1,5 +1,4 @@
-//! Two groups in one line: the line end between them was lost, and a node stands where a resource should.
-//! Not here: first words that are no node (first.rs).
+//! Detects two groups on one line, where a lost line break has put a node name among the resources.
 
 use super::Parser;
 use crate::diagnostic::Severity;
@@ -7,19 +6,19 @@ use crate::words::Word;
 use crate::{lookup, nodes};
 
 impl Parser<'_> {
-    /// Where the next group begins, which is told.
+    /// Reports a second group on this line, and returns the index of its first word.
     pub(super) fn joined(&mut self, all: &[Word]) -> Option<usize> {
         let is_node = |word: &Word| {
             nodes::find(self.nodes, &word.text).is_some() && lookup::resource(&word.text, self.catalogue).is_err()
         };
-        // A node needs a resource before it, and one behind it.
+        // Both groups need at least one resource.
         let at = (2..all.len().saturating_sub(1)).find(|at| is_node(&all[*at]))?;
         let word = &all[at];
-        let message = format!("`{}` is a node, and begins a group of its own", word.text);
+        let message = format!("node name `{}` starts a new group, which needs its own line", word.text);
         let diagnostic = self.page.at(Severity::Error, "line-end-missing", &word.span, message);
         let edits = vec![(word.span.start..word.span.start, "\n".to_owned())];
-        let assumption = format!("`{}` begins a line of its own", word.text);
-        let diagnostic = diagnostic.label("the line end before this is missing");
+        let assumption = format!("a line break was missing before `{}`", word.text);
+        let diagnostic = diagnostic.label("missing line break before this");
         self.found.push(self.page.fixed(diagnostic, edits, assumption));
         Some(at)
     }

@@ -1,14 +1,13 @@
-//! Sentences about a protection level, shared by `check`, `status` and `rehearse`.
-//! Not here: the rule (systole-core).
+//! Describes protection levels for `check`, `status` and `rehearse`.
 
 use std::time::Duration;
 use systole_core::level::{Limit, Storage};
 use systole_core::{LinkName, Timing};
 
-/// After deadtime, the cluster has reacted to a killed daemon within this time.
+/// The time after deadtime within which the cluster reacts to a killed daemon.
 const REACTED: Duration = Duration::from_secs(5);
 
-/// The promise of a level.
+/// Returns the guarantee that a level gives.
 pub fn means(level: u8) -> &'static str {
     match level {
         0 => "a network fault can cause a split brain",
@@ -19,12 +18,12 @@ pub fn means(level: u8) -> &'static str {
     }
 }
 
-/// The line of ha.cf that adds a network.
+/// Returns the ha.cf line that adds a link on this interface.
 pub fn line(link: &LinkName) -> String {
     format!("bcast {}", link.0)
 }
 
-/// The fault that causes a split brain, in the words that `systole plan` takes. `None` from level 2 on.
+/// Returns the fault that causes a split brain, in the syntax of `systole plan`. `None` for level 2 and above.
 pub fn fault(limit: &Limit, timing: &Timing) -> Option<String> {
     match limit {
         Limit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
@@ -50,20 +49,20 @@ pub fn because(limit: &Limit) -> String {
             link.0
         ),
         Limit::OutlivesDaemon { group, node, .. } => format!(
-            "if the daemon on {node} is killed, {group} stays up there beyond deadtime, and no ARP probe keeps a \
-             second node from starting it"
+            "if the daemon on {node} is killed, {group} keeps running there beyond deadtime, and no ARP probe \
+             prevents a second node from starting it"
         ),
         Limit::NoProbe { group, .. } => {
-            format!("if a firewall drops all heartbeats, no ARP probe keeps both nodes from running {group}")
+            format!("if a firewall drops all heartbeats, no ARP probe prevents both nodes from running {group}")
         }
-        Limit::NoWitness => "two nodes need a witness to decide a partition".to_owned(),
+        Limit::NoWitness => "without a witness, two nodes cannot tell a partition from a node failure".to_owned(),
         Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
-        Limit::QuorumInactive => "the quorum is not in force".to_owned(),
+        Limit::QuorumInactive => "quorum is configured but not active".to_owned(),
         Limit::FenceUntested => {
-            "a fence counts only once it has passed `systole fence test`, and while it answers".to_owned()
+            "a fence device must have passed `systole fence test` and be reachable to raise the level".to_owned()
         }
         Limit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
-        Limit::ReplicaNotReady => "a replica counts only while it is in sync and reports no problem".to_owned(),
+        Limit::ReplicaNotReady => "a replica must be healthy and in sync to raise the level".to_owned(),
         Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
         Limit::None => "this is the highest level".to_owned(),
     }
@@ -77,7 +76,7 @@ fn risk(storage: Storage) -> &'static str {
             "has a shared disk and `stop-fail ignore`, so two nodes write to it after a failed stop"
         }
         Storage::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
-        Storage::UnsafeReplica => "may run standalone without a write grant, and then loses committed writes",
+        Storage::UnsafeReplica => "may run without its replica during a partition, which can lose committed writes",
         Storage::Replica => "has a replica, which needs a quorum",
     }
 }

@@ -1,4 +1,4 @@
-//! Near misses.
+//! Tests for spelling suggestions.
 use super::*;
 
 #[test]

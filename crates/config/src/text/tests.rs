@@ -1,4 +1,4 @@
-//! One text, saved in every way that people save it.
+//! Tests for normalising encodings, line endings and spaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 
@@ -30,14 +30,14 @@ fn every_encoding_gives_the_same_text() {
     ] {
         assert_eq!(read(&bytes, FileKind::HaCf), (text.to_owned(), said.to_vec()));
     }
-    // What is no such code stays, and so does a key.
+    // Incomplete escape sequences and secrets are left unchanged.
     assert_eq!(read(b"a \x1b[ b\x1b", FileKind::HaCf).0, "a \x1b[ b\x1b");
     assert_eq!(read(b"\x1b[1m", FileKind::Authkeys), ("\x1b[1m".to_owned(), vec![]));
-    // Both are read by Heartbeat, too.
+    // Heartbeat accepts both line endings too, so there is no warning.
     assert_eq!(read(b"a\r\nb\r\r\n", FileKind::HaCf), ("a\r\nb \r\n".to_owned(), vec![]));
 }
 
-/// A single odd byte does not change how the others are read.
+/// A single stray byte must not change how the rest of the file is read.
 #[test]
 fn a_stray_byte_in_a_remark_or_a_key_stays_there() {
     for (written, kind, text, said) in [

@@ -1,5 +1,4 @@
-//! How checks are written and read.
-//! Not here: where they may stand (tests/files/haresources.rs).
+//! Tests for parsing service options.
 #![allow(clippy::unwrap_used)]
 use super::*;
 
@@ -27,8 +26,8 @@ fn what_is_no_check_is_told() {
         ("http", "one of: http://HOST"),
         ("http://", "the host is missing"),
         ("http://:80/", "the host is missing"),
-        ("http://web:0/", "a port is a number"),
-        ("http://web:http/", "a port is a number"),
+        ("http://web:0/", "the port must be between"),
+        ("http://web:http/", "the port must be between"),
         ("http://fd00::99/", "in brackets"),
         ("http://[fd00::99/", "closing bracket"),
         ("tcp://web", "a host and a port"),
@@ -38,7 +37,7 @@ fn what_is_no_check_is_told() {
         ("cmd=true", "path of a program"),
         ("unti", "one of: http://HOST"),
     ] {
-        let said = check(text).unwrap_err();
+        let said = check(text).unwrap_err().to_string();
         assert!(said.contains(why), "{text}: {said}");
     }
 }
@@ -48,16 +47,16 @@ fn times_counts_and_words() {
     let seconds = Duration::from_secs;
     assert_eq!(monitor("15s"), Ok(Monitor::Every(seconds(15))));
     assert_eq!(monitor("off"), Ok(Monitor::Off));
-    assert!(monitor("on").unwrap_err().ends_with("a time as 10s, or off"));
-    assert!(monitor("0").unwrap_err().starts_with("this must be above zero"));
+    assert!(monitor("on").unwrap_err().to_string().ends_with("a duration such as 10s, or off"));
+    assert!(monitor("0").unwrap_err().to_string().starts_with("the duration must be greater than zero"));
     assert_eq!(retries("3/10m"), Ok(Retries { count: 3, within: seconds(600) }));
     assert_eq!(retries("0/1h"), Ok(Retries { count: 0, within: seconds(3600) }));
     for bad in ["3", "3/", "/10m", "x/10m", "-1/10m", "3/0", "2000/10m", "3/10x"] {
         assert!(retries(bad).is_err(), "{bad}");
     }
     assert_eq!(stop_fail("ignore"), Ok(StopFail::Ignore));
-    assert!(stop_fail("reset").unwrap_err().contains("watchdog"));
-    assert_eq!(stop_fail("blok"), Err("one of: block, ignore".into()));
+    assert!(stop_fail("reset").unwrap_err().to_string().contains("watchdog"));
+    assert_eq!(stop_fail("blok"), Err(SettingError::NotOneOf(&["block", "ignore"])));
     assert_eq!(expect("200"), Ok(Expect::Status(200)));
     assert_eq!(expect("fine"), Ok(Expect::Text("fine".into())));
     assert!(expect("600").is_err() && expect("").is_err() && expect("99").is_err());

@@ -1,4 +1,4 @@
-//! Files and machines for the tests of this crate.
+//! Sample configuration files and hosts for tests.
 #![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use systole_config::{Catalogue, Diagnostic, FileKind, InterfaceFact, Severity, SourceFile, Sources, Surroundings};
@@ -31,7 +31,7 @@ pub fn with_authkeys(text: &str) -> Sources {
     sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), text.as_bytes())
 }
 
-/// The tutorial's files as printed, authkeys as an editor makes it.
+/// Returns the tutorial's files verbatim. authkeys has mode 0644, as an editor would create it.
 pub fn tutorial() -> Sources {
     let mut sources = sources(
         include_bytes!("../tutorial/ha.cf"),
@@ -93,7 +93,7 @@ pub fn nico() -> Surroundings {
     machine("nico.test.local")
 }
 
-/// The same with systemd as process 1.
+/// Marks systemd as running on the host.
 pub fn with_systemd(mut machine: Surroundings) -> Surroundings {
     machine.catalogue.systemd_runs = true;
     machine
@@ -117,7 +117,7 @@ pub fn brief(d: &Diagnostic) -> String {
     }
 }
 
-/// Everything a diagnostic says, for snapshots.
+/// Renders a diagnostic in full, for snapshots.
 pub fn full(d: &Diagnostic) -> String {
     let mut text = format!("{}\n  {}\n", brief(d), d.message);
     if let Some(place) = &d.place {

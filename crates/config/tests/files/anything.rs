@@ -1,11 +1,12 @@
-//! Any bytes in any of the files: no panic, a configuration or an error, no secret shown, and mending twice is mending once.
+//! Property tests on arbitrary input: parsing never panics, yields a configuration or an error, and fixing is
+//! idempotent.
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, full, nico, sources};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use systole_config::{Severity, Sources, fix, read};
 
-/// Pieces that the three grammars know, so that random files get deep into them.
+/// Fragments of valid syntax, so that random files reach deep into the parsers.
 const PIECES: &[&str] = &[
     "node",
     "nico.test.local",

@@ -168,9 +168,9 @@ fn a_handed_line_is_read_as_it_was_meant_and_replaces_no_key_in_use() {
         assert_eq!(Rotation::handed(line.as_bytes()).as_ref(), Ok(&key), "{line:?}");
     }
     for line in ["", "\n", SEALED, "2 sealed", "auth 2"] {
-        assert!(!Rotation::handed(line.as_bytes()).unwrap_err().contains(SEALED));
+        assert!(!Rotation::handed(line.as_bytes()).unwrap_err().to_string().contains(SEALED));
     }
-    assert!(rotation(b"auth 2\n2 crc\n").accepting(&key).unwrap_err().contains("another key 2"));
+    assert!(rotation(b"auth 2\n2 crc\n").accepting(&key).unwrap_err().to_string().contains("a different key 2"));
     let mistyped = rotation(b"auth 1\n1 crc\n2 sha1 typo\n#@ next 2\n").accepting(&key).unwrap();
     assert_eq!(*mistyped, format!("auth 1\n1 crc\n2 sealed {SEALED}\n#@ next 2\n").into_bytes());
 }
@@ -179,17 +179,17 @@ fn a_handed_line_is_read_as_it_was_meant_and_replaces_no_key_in_use() {
 fn what_is_open_is_said_in_one_line() {
     let s = SECRET;
     for (text, described, open) in [
-        (format!("auth 1\n1 sha1 {s}\n"), "frames are signed with sha1 (key 1)", None),
+        (format!("auth 1\n1 sha1 {s}\n"), "heartbeats are signed with sha1 (key 1)", None),
         (
             format!("auth 1\n1 sha1 {s}\n2 md5 other-{s}\n3 crc\n"),
-            "frames are signed with sha1 (key 1), also accepted: md5 (key 2)",
+            "heartbeats are signed with sha1 (key 1), also accepted: md5 (key 2)",
             None,
         ),
-        ("auth 1\n1 crc\n".into(), "frames are signed with crc (key 1)", Some("protects nothing")),
+        ("auth 1\n1 crc\n".into(), "heartbeats are signed with crc (key 1)", Some("provides no authentication")),
         (
             format!("auth 1\n1 sha1 {s}\n3 crc\n#@ accept 3\n"),
-            "frames are signed with sha1 (key 1), also accepted: crc (key 3)",
-            Some("`#@ accept 3` out of authkeys"),
+            "heartbeats are signed with sha1 (key 1), also accepted: crc (key 3)",
+            Some("`#@ accept 3` from authkeys"),
         ),
     ] {
         let protection = read(&with_authkeys(&text), &nico()).authkeys.unwrap().protection().unwrap();
@@ -246,7 +246,7 @@ fn a_file_in_the_other_directory_that_nobody_reads_is_told() {
     let reading = read(&with_authkeys(crate::common::GOOD_AUTHKEYS), &machine);
     let [told] = &reading.diagnostics[..] else { panic!("{:?}", reading.diagnostics) };
     assert_eq!((told.code, told.severity, told.file), ("file-not-read", Severity::Warning, FileKind::Haresources));
-    assert!(told.message.starts_with("/etc/heartbeat/haresources is not read"), "{told:?}");
+    assert!(told.message.starts_with("/etc/heartbeat/haresources is ignored"), "{told:?}");
     assert!(told.notes[0].contains("ln -s"), "{told:?}");
     assert!(reading.configuration.is_some());
 }

@@ -1,10 +1,9 @@
-//! Long files full of faults, found by fuzzing: what is said of them stays bounded, and so do the
-//! lines shown with it. Not here: what is said.
+//! Tests that the number and size of diagnostics stay bounded for long files full of errors.
 
 use crate::common::{nico, with_ha_cf, with_haresources};
 use systole_config::{FILE_MAX, Severity, Sources, fix, read};
 
-/// The pattern again and again, in a file a quarter as long as it may be.
+/// Repeats the pattern to a quarter of the maximum file size.
 fn full_of(pattern: &str) -> String {
     pattern.repeat(FILE_MAX / 4 / pattern.len())
 }

@@ -1,4 +1,4 @@
-//! Copies of data: which words are one, and what is said of them.
+//! Tests for recognising replicas and classifying a group's storage.
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
 use systole_config::{Reading, ResourceKind, read};
@@ -18,7 +18,7 @@ fn reading(more: &str, line: &str) -> Reading {
     read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &around)
 }
 
-/// Whether its first group is a copy that takes the risk, and what is said of haresources.
+/// Returns the `risk` flag of the first group's replica, and the diagnostics for haresources.
 fn verdict(more: &str, line: &str) -> (Option<bool>, Vec<String>) {
     let Reading { configuration, diagnostics, .. } = reading(more, line);
     let said = diagnostics.iter().map(brief).filter(|said| said.contains(" haresources"));

@@ -1,4 +1,4 @@
-//! Every directive of ha.cf, right and wrong: what becomes of it, and where a fault is shown.
+//! Tests for valid and invalid ha.cf directives, and the positions of their diagnostics.
 
 mod meant;
 mod profile;
@@ -8,7 +8,7 @@ use systole_config::directives::{DIRECTIVES, Effect};
 use systole_config::{Configuration, Medium, PingNode, Severity, duration, read};
 use systole_core::{Failback, NodeName};
 
-/// Of `GOOD_HA_CF` and `GOOD_HARESOURCES`, as versions made it that did not read ping nodes.
+/// The digest of `GOOD_HA_CF` and `GOOD_HARESOURCES`, as computed by versions without ping node support.
 const OLD_DIGEST: u32 = 2_853_437_154;
 
 /// The diagnostics of lines put in front of a good file.
@@ -37,7 +37,7 @@ fn every_example_of_the_table_is_read_as_the_table_says() {
             Effect::Missing(_) => &["not-supported"],
             Effect::Works(_) | Effect::Refused(_) => &[],
         };
-        // `node alpha beta` aside, an example must be right on any machine.
+        // Except for `node alpha beta`, every example must be valid on any host.
         assert_eq!(codes, expected, "{}", directive.example);
         assert!(reading.configuration.is_some(), "{}", directive.example);
     }
@@ -109,7 +109,7 @@ fn faults_and_their_places() {
         ("ucast eth0 192.168.1.10", &["note own-address ha.cf:1:12"]),
         ("ucast eth1 192.168.1.2", &["warning wrong-network ha.cf:1:12"]),
         ("ucast eth1 10.9.0.2", &[]),
-        // It is an address of haresources, wherever that is at the moment.
+        // This is the service address from haresources.
         ("ucast eth0 192.168.1.236", &["warning beats-to-service-address ha.cf:1:1"]),
         ("ping 192.168.1.236", &["warning ping-service-address ha.cf:1:6"]),
         ("node one two\nnode three", &["warning more-than-two-nodes ha.cf:10:6"]),
@@ -231,7 +231,7 @@ fn lines_to_compare_differ_where_the_digest_does_and_nowhere_else() {
         ("ping router\n", "ha.cf: ping router"),
         ("auto_failback off\n", "ha.cf: auto_failback off"),
     ] {
-        // The first of two lines for one thing counts, or the last: either way the good one goes.
+        // Remove the original directive, so that only the changed one applies.
         let word = change.split(' ').next().unwrap();
         let rest: String =
             GOOD_HA_CF.lines().filter(|line| !line.starts_with(word)).flat_map(|line| [line, "\n"]).collect();

@@ -1,4 +1,4 @@
-//! Lines about devices: what they mean, what is said against them, and that no secret is shown.
+//! Tests for parsing and validating fence lines, and for hiding their secrets.
 
 use crate::common::{GOOD_HA_CF, full, nico, with_ha_cf};
 use systole_config::fence::{Trust, Value, Way};
@@ -6,7 +6,7 @@ use systole_config::{Configuration, Reading, Sources, Surroundings, common_lines
 
 const PLUG: &str = "http off=http://plug/off is=http://plug/is expect=OFF";
 
-/// In an ha.cf that only root can read.
+/// Puts the lines in an ha.cf that only root can read.
 fn files(lines: &str) -> Sources {
     let mut sources = with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}"));
     sources.ha_cf.as_mut().unwrap().mode = 0o600;
@@ -64,7 +64,7 @@ fn each_line_is_for_the_nodes_that_it_can_switch_off() {
         ),
         ("stonith baytech /etc/baytech".into(), "n stonith baytech, d stonith baytech"),
         ("stonith_host * ssh a b".into(), "n stonith ssh, d stonith ssh"),
-        // The host of this line is the one that shoots.
+        // The host in `stonith_host` is the node that does the fencing.
         ("stonith_host NICO rps10 x\nstonith_host dracofeu apcsmart y".into(), "d stonith rps10, n stonith apcsmart"),
         ("stonith_host other rps10 x".into(), ""),
     ] {
@@ -84,39 +84,39 @@ fn each_line_is_for_the_nodes_that_it_can_switch_off() {
 fn a_wrong_line_is_refused_with_its_cause_and_without_its_secret() {
     let plug = |more: &str| format!("#@ fence dracofeu {PLUG} token=hunter2 {more}");
     for (line, expected) in [
-        ("#@ fence".into(), "the node comes first"),
-        ("#@ fence http off=http://me:hunter2@plug".into(), "the node comes first"),
-        ("#@ fence dracofeu ipmilan password=hunter2".into(), "the kind is"),
-        ("#@ fence dracofeu fence_x/../../bin/sh".into(), "the kind is"),
+        ("#@ fence".into(), "expected a node name"),
+        ("#@ fence http off=http://me:hunter2@plug".into(), "expected a node name"),
+        ("#@ fence dracofeu ipmilan password=hunter2".into(), "the type must be"),
+        ("#@ fence dracofeu fence_x/../../bin/sh".into(), "the type must be"),
         ("#@ fence dracofeu fence_apc password=one hunter2".into(), "option 2 is not NAME=VALUE"),
         ("#@ fence dracofeu fence_apc password= hunter2".into(), "option 1 has no value"),
-        ("#@ fence dracofeu fence_apc password=\"hunter2 ip=x".into(), "a quote that does not end"),
-        ("#@ fence dracofeu fence_apc password=\u{201c}hunter2\u{201d}".into(), "word processor"),
-        ("#@ fence dracofeu fence_apc password=@hunter2".into(), "a whole path"),
+        ("#@ fence dracofeu fence_apc password=\"hunter2 ip=x".into(), "an unclosed quote"),
+        ("#@ fence dracofeu fence_apc password=\u{201c}hunter2\u{201d}".into(), "typographic quotes"),
+        ("#@ fence dracofeu fence_apc password=@hunter2".into(), "an absolute path"),
         ("#@ fence dracofeu fence_apc password=hunter2\x07".into(), "control characters"),
-        ("#@ fence dracofeu fence_apc action=reboot".into(), "take `action=` out"),
-        ("#@ fence dracofeu fence_scsi devices=/dev/sdb".into(), "register with the disk"),
-        ("#@ fence dracofeu fence_apc \\\n  password=hunter2".into(), "a device has one line"),
-        ("#@ fence dracofeu fence_apc\n#@ password=hunter2".into(), "the tail of the one above"),
-        ("stonith_host * baytech 10.0.0.3 me\nhunter2".into(), "the tail of the one above"),
+        ("#@ fence dracofeu fence_apc action=reboot".into(), "remove `action=`"),
+        ("#@ fence dracofeu fence_scsi devices=/dev/sdb".into(), "requires unfencing"),
+        ("#@ fence dracofeu fence_apc \\\n  password=hunter2".into(), "must be defined on one line"),
+        ("#@ fence dracofeu fence_apc\n#@ password=hunter2".into(), "a continuation of the fence line above"),
+        ("stonith_host * baytech 10.0.0.3 me\nhunter2".into(), "a continuation of the fence line above"),
         ("#@ fence dracofeu http off=http://plug/hunter2 expect=OFF".into(), "`is=URL` is missing"),
-        ("#@ fence dracofeu http off=plug/hunter2".into(), "`off=` is http://HOST"),
-        (plug("pasword=hunter2"), "probably `password=`"),
-        (plug("user=me"), "go together"),
+        ("#@ fence dracofeu http off=plug/hunter2".into(), "`off=` must be http://HOST"),
+        (plug("pasword=hunter2"), "did you mean `password=`"),
+        (plug("user=me"), "must be used together"),
         (plug("expect=ON"), "given twice"),
         (plug("header=hunter2"), "NAME: VALUE"),
-        (plug("method=cycle"), "is one of GET"),
-        (plug("deadline=0"), "1s to 600s"),
+        (plug("method=cycle"), "must be one of GET"),
+        (plug("deadline=0"), "between 1s and 600s"),
         (plug("pin=sha256//x cacert=/ca"), "only one of"),
-        ("#@ Fence dracofeu fence_apc password=hunter2".into(), "probably `fence`"),
-        ("#@ fenc dracofeu fence_apc password=hunter2".into(), "probably `fence`"),
-        ("fence dracofeu fence_apc password=hunter2".into(), "no directive `fence`"),
+        ("#@ Fence dracofeu fence_apc password=hunter2".into(), "did you mean `fence`"),
+        ("#@ fenc dracofeu fence_apc password=hunter2".into(), "did you mean `fence`"),
+        ("fence dracofeu fence_apc password=hunter2".into(), "unknown directive `fence`"),
         ("debug 1 #@ fence dracofeu fence_apc password=hunter2".into(), "a line of its own"),
         ("debug 1 stonith_host * baytech 10.0.0.3 me hunter2".into(), "error"),
-        ("stonith_hots * baytech 10.0.0.3 me hunter2".into(), "probably `stonith_host`"),
+        ("stonith_hots * baytech 10.0.0.3 me hunter2".into(), "did you mean `stonith_host`"),
         ("stonith_host * baytech 10.0.0.3 me hunter2\x07".into(), "control characters"),
-        ("stonith_host * -F hunter2".into(), "write: stonith_host HOST TYPE"),
-        ("stonith baytech 10.0.0.3 me hunter2".into(), "write: stonith TYPE /PATH"),
+        ("stonith_host * -F hunter2".into(), "expected: stonith_host HOST TYPE"),
+        ("stonith baytech 10.0.0.3 me hunter2".into(), "expected: stonith TYPE /PATH"),
     ] {
         let line: String = line;
         let reading = read(&files(&line), &nico());
@@ -141,20 +141,20 @@ fn what_would_fail_in_the_night_is_a_warning() {
     for (lines, mode, expected) in [
         (both(&format!("{PLUG} token=@/closed")), 0o644, ""),
         (both(&format!("{PLUG} token=hunter2")), 0o600, ""),
-        (both(&format!("{PLUG} token=hunter2")), 0o644, "others can read ha.cf"),
-        (both(&format!("{PLUG} on=http://plug/cm?password=hunter2")), 0o644, "others can read ha.cf"),
+        (both(&format!("{PLUG} token=hunter2")), 0o644, "other users can read ha.cf"),
+        (both(&format!("{PLUG} on=http://plug/cm?password=hunter2")), 0o644, "other users can read ha.cf"),
         (both(&format!("{PLUG} token=@/open")), 0o644, "chmod 600 /open"),
-        (both(&format!("{PLUG} token=@/gone")), 0o644, "there is no /gone"),
+        (both(&format!("{PLUG} token=@/gone")), 0o644, "/gone, which does not exist"),
         (both(&format!("{PLUG} cacert=/closed")), 0o644, "who cannot read /closed"),
-        (both(&format!("{PLUG} insecure=yes")), 0o644, "any certificate"),
+        (both(&format!("{PLUG} insecure=yes")), 0o644, "certificate is not verified"),
         (both("fence_redfish ip=a"), 0o644, "install the package fence-agents"),
-        (both("fence_dummy"), 0o644, "switches nothing"),
-        (both("fence_ipmilan password=hunter2"), 0o600, "`ps` shows it"),
-        (both("fence_ipmilan method=Cycle"), 0o644, "before the power is off"),
+        (both("fence_dummy"), 0o644, "without powering anything off"),
+        (both("fence_ipmilan password=hunter2"), 0o600, "see it with `ps`"),
+        (both("fence_ipmilan method=Cycle"), 0o644, "before the node is powered off"),
         ("stonith_host * baytech a me hunter2".into(), 0o600, "install the package cluster-glue"),
-        ("stonith_host * baytech a me hunter2".into(), 0o644, "others can read ha.cf"),
-        (format!("#@ fence dracofeu {PLUG}"), 0o644, "and nico.test.local cannot"),
-        (format!("#@ fence dracofue {PLUG} token=hunter2"), 0o600, "probably `dracofeu`"),
+        ("stonith_host * baytech a me hunter2".into(), 0o644, "other users can read ha.cf"),
+        (format!("#@ fence dracofeu {PLUG}"), 0o644, "but nico.test.local has none"),
+        (format!("#@ fence dracofue {PLUG} token=hunter2"), 0o600, "did you mean `dracofeu`"),
         // Only the other machine needs that agent.
         (format!("#@ fence nico fence_redfish password=@/gone\n#@ fence dracofeu {PLUG}"), 0o644, ""),
     ] {
@@ -189,7 +189,7 @@ fn one_plug_for_two_nodes_is_a_warning() {
         let warns = |node| {
             let reading = read(&files(&format!("#@ fence nico {one}\n#@ fence {node} {other}")), &nico());
             assert!(reading.configuration.is_some(), "{}", said(&reading));
-            said(&reading).contains("name the same plug")
+            said(&reading).contains("control the same outlet")
         };
         assert_eq!((warns("dracofeu"), warns("nico")), (expected, false), "{one}\n{other}");
     }

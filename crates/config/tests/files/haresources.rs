@@ -1,4 +1,4 @@
-//! Lines of haresources: what each resource is found to be, and every fault at its place.
+//! Tests for resolving resources in haresources, and the positions of its diagnostics.
 
 use crate::common::{GOOD_HA_CF, brief, full, nico, with_ha_cf, with_haresources, with_systemd};
 use snapbox::{assert_data_eq, file};
@@ -58,7 +58,7 @@ fn a_line_becomes_a_group() {
     assert_eq!(c.groups[0].resources[0].arguments, ["192.168.1.5"]);
     let nodes: Vec<&str> = c.core.groups[0].nodes.iter().map(|n| n.as_str()).collect();
     assert_eq!(nodes, ["dracofeu", "nico.test.local"]);
-    // The interface whose network holds the address; or the one that is named, there or not.
+    // The interface is selected by subnet, unless it is given explicitly.
     assert_eq!(c.core.groups[0].interfaces, ["eth0"]);
     assert_eq!(c.core.groups[1].interfaces, ["eth1"]);
     assert_eq!(c.groups[0].name.as_deref(), Some("mail"));
@@ -71,14 +71,14 @@ fn a_group_is_called_by_what_only_its_line_has() {
     let groups = read(&with_haresources(text), &nico()).configuration.unwrap().groups;
     let called = systole_config::called(&groups);
     let (first, second) = ("IPaddr2::192.168.1.5/24/eth0", "192.168.1.6");
-    // The name goes before a service of another line.
+    // A group name takes precedence over a service of another group.
     for (word, key) in [("192.168.1.5", first), ("postfix", first), ("apache2", first), ("192.168.1.6", second)] {
         assert_eq!(called.get(word).map(String::as_str), Some(key), "{word}");
     }
     assert_eq!(called.get("filesystem"), None, "it may be either");
 }
 
-/// With different homes both machines run it from the start. That is no reason not to start, where each can have its own.
+/// With different home nodes, both nodes run the resource. That is not an error if each can have its own instance.
 #[test]
 fn what_may_run_on_both_machines_stands_in_two_lines() {
     let mut around = with_systemd(nico());
@@ -101,7 +101,7 @@ fn what_may_run_on_both_machines_stands_in_two_lines() {
     ] {
         assert_eq!(found(word, ""), ["warning resource-twice haresources:3:29"], "{word}");
     }
-    // The last group that has it on a machine stops it there.
+    // These can be shared: a node stops them with the last group that uses them.
     for word in [
         "postfix",
         "Filesystem::nas:/a::/a::nfs",
@@ -112,7 +112,7 @@ fn what_may_run_on_both_machines_stands_in_two_lines() {
     }
     let both = "ocf:heartbeat:Filesystem::device=/dev/a::directory=/a::fstype=xfs";
     assert_eq!(found(both, ""), ["error resource-twice haresources:3:29"]);
-    // What is warm runs everywhere, and nobody stops it under the other group.
+    // A warm service runs everywhere, so moving one group does not stop it.
     assert_eq!(found("mariadb", "#@ warm=yes"), [""; 0]);
     assert_eq!(found("mariadb", "#@ mariadb: warm=yes"), [""; 0]);
 }
@@ -128,9 +128,9 @@ fn units_that_will_not_start_are_named_with_their_cure() {
         ("nginx", "error unknown-resource haresources:1:10", "systemctl unmask nginx"),
         ("systemd:nginx", "error unknown-resource haresources:1:10", "systemctl unmask nginx"),
         ("floatip", "warning unit-masked haresources:1:10", "systemctl unmask floatip"),
-        ("openvpn@", "warning unit-without-instance haresources:1:10", "write `openvpn@NAME`"),
-        ("redis", "note unit-other-name haresources:1:10", "write `redis-server`"),
-        ("php-fpm", "error unknown-resource haresources:1:10", "probably `php8.2-fpm` was meant"),
+        ("openvpn@", "warning unit-without-instance haresources:1:10", "use `openvpn@NAME`"),
+        ("redis", "note unit-other-name haresources:1:10", "use `redis-server`"),
+        ("php-fpm", "error unknown-resource haresources:1:10", "did you mean `php8.2-fpm`?"),
     ] {
         let found = read(&with_haresources(&format!("dracofeu {word}\n")), &around).diagnostics;
         let told = found.iter().find(|d| brief(d) == expected).unwrap_or_else(|| panic!("{word}: {found:#?}"));
@@ -187,7 +187,7 @@ fn faults_and_their_places() {
             "dracofeu postfix 192.168.1.5\nnico.test.local 192.168.1.5/24 apache2\n",
             &["error resource-twice haresources:2:17"],
         ),
-        // So they would have a disk of one machine.
+        // Both nodes would mount a single-node file system.
         (
             "dracofeu 192.168.1.5 Filesystem::/dev/a::/a::ext4\nnico.test.local 192.168.1.6 Filesystem::/dev/a::/a::ext4\n",
             &["error resource-twice haresources:2:29"],
@@ -325,7 +325,7 @@ fn a_warm_group_is_one_with_a_warm_service() {
     let lines = systole_config::common_lines(&read(&with_haresources(text), &nico()).configuration.unwrap());
     assert_eq!(lines.last().unwrap(), "haresources: 1: #@ postfix: warm=yes");
     assert_eq!(of("#@ postfix: warm=yes\n"), (true, vec![None, Some(true), None], other));
-    // The word about one service goes before that about all.
+    // A per-resource setting overrides the group's.
     assert_eq!(of("#@ warm=yes\n#@ postfix: warm=no\n"), (false, vec![None, Some(false), None], digest));
 }
 

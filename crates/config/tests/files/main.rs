@@ -1,10 +1,10 @@
-//! The three files as users write them: right, wrong, and anything. One program, so that it is linked once.
+//! Integration tests for the configuration parsers. They form one executable, so that it is linked only once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod anything;
 mod authkeys;
 mod bounds;
-// fuzz/ has its machines from there too.
+// The fuzz targets share these sample hosts.
 #[path = "../common/mod.rs"]
 mod common;
 mod copies;

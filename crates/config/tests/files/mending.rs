@@ -1,5 +1,4 @@
-//! What `--fix` may do: every word of a damaged file stays in it or is named, two names never become one, and doing it
-//! again changes nothing.
+//! Tests for the guarantees of `--fix`: it loses no word silently, never merges two names, and is idempotent.
 
 use crate::common::{
     GOOD_AUTHKEYS, GOOD_HA_CF, full, nico, sources, with_authkeys, with_ha_cf, with_haresources, with_systemd,
@@ -35,12 +34,12 @@ fn texts(files: &Sources) -> [String; 3] {
         .map(|file| String::from_utf8_lossy(&file.as_ref().unwrap().text).into_owned())
 }
 
-/// Words that neither stand in the mended files nor in what was told.
+/// Returns the words that appear neither in the fixed files nor in the reported assumptions.
 fn lost(files: &Sources, fixed: &Fixed) -> Vec<String> {
     let told = fixed.assumptions.join("\n");
     let pairs = texts(&files.plain()).into_iter().zip(texts(&fixed.sources));
     let gone = |(before, after): (String, String)| {
-        // One that came apart is still there; of authkeys none may be named.
+        // Ignore whitespace, so that a split word counts as kept. Assumptions cannot mention words from authkeys.
         let after: String = after.split_whitespace().collect();
         let gone = |word: &&str| *word != "\\" && !after.contains(*word) && !told.contains(*word);
         before.split_whitespace().filter(gone).map(str::to_owned).collect::<Vec<_>>()
@@ -62,7 +61,7 @@ proptest! {
         prop_assert!(again.files.is_empty(), "{:?} -> {:?}", texts(&fixed.sources), texts(&again.sources));
     }
 
-    /// The exception is a doubled letter (`webb`), which is a typing error and is mended.
+    /// The generated names exclude doubled letters (`webb`), which are corrected as typos.
     #[test]
     fn two_names_never_become_one(
         names in proptest::collection::vec("mysql[123ac]?|(web|nico|postfix|apache|n)[123acd]?", 2..8),
@@ -82,8 +81,8 @@ proptest! {
     }
 }
 
-/// What `--fix` makes of haresources, and everything that `check` says before.
-fn mended(text: &str, around: &Surroundings) -> (String, String) {
+/// Returns haresources after `--fix`, and the diagnostics from before it.
+fn fix_haresources(text: &str, around: &Surroundings) -> (String, String) {
     let files = with_haresources(text);
     let said = read(&files, around).diagnostics.iter().map(full).collect();
     (texts(&fix(&files, around).sources)[1].clone(), said)
@@ -96,7 +95,7 @@ fn a_forgotten_blank_comes_back_where_only_one_place_is_possible() {
         ("dracofeuIPaddr2::192.168.1.5 postfix\n", "dracofeu IPaddr2::192.168.1.5 postfix\n"),
         ("dracofeupostfix\n", "dracofeu postfix\n"),
     ] {
-        assert_eq!(mended(written, &nico()).0, right);
+        assert_eq!(fix_haresources(written, &nico()).0, right);
     }
     let nodes = |names: &str| {
         let text = GOOD_HA_CF.replace("nico.test.local dracofeu", names);
@@ -109,7 +108,7 @@ fn a_forgotten_blank_comes_back_where_only_one_place_is_possible() {
     assert_eq!(nodes("n1 beta").0, "n1 110.0.0.5 postfix\n");
     let (kept, said) = nodes("n1 n11");
     assert_eq!(kept, "n1110.0.0.5 postfix\n");
-    assert!(said.contains("it may be `n1 110.0.0.5` or `n11 10.0.0.5`"), "{said}");
+    assert!(said.contains("did you mean `n1 110.0.0.5` or `n11 10.0.0.5`"), "{said}");
 }
 
 #[test]
@@ -117,17 +116,17 @@ fn names_that_differ_in_a_number_are_two() {
     let mut around = nico();
     around.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
     for text in ["dracofeu mysql1 mysql2\n", "dracofeu mysqla mysqlb\n", "dracofeu mysql mysqll\n"] {
-        let (after, said) = mended(text, &around);
+        let (after, said) = fix_haresources(text, &around);
         assert_eq!(after, text);
-        assert!(said.contains("probably `mysql` was meant"), "{said}");
+        assert!(said.contains("did you mean `mysql`?"), "{said}");
     }
-    let (after, said) = mended("dracofeu2 192.168.1.5\n", &nico());
+    let (after, said) = fix_haresources("dracofeu2 192.168.1.5\n", &nico());
     assert_eq!(after, "dracofeu2 192.168.1.5\n");
-    assert!(said.contains("there is `dracofeu`; write the node that is meant"), "{said}");
-    // A placeholder of a manual is the first node; two of them are two nodes, and nobody knows which.
-    assert_eq!(mended("master 192.168.1.5\n", &nico()).0, "nico.test.local 192.168.1.5\n");
+    assert!(said.contains("the closest match is `dracofeu`; correct the node name"), "{said}");
+    // A single placeholder becomes the first node. Two different ones are ambiguous.
+    assert_eq!(fix_haresources("master 192.168.1.5\n", &nico()).0, "nico.test.local 192.168.1.5\n");
     for text in ["master 192.168.1.5\nslave 192.168.1.6\n", "master 192.168.1.5\ndracofeu 192.168.1.6\n"] {
-        assert_eq!(mended(text, &nico()).0, text);
+        assert_eq!(fix_haresources(text, &nico()).0, text);
     }
 }
 
@@ -141,38 +140,38 @@ fn remarks_of_other_files_stay_remarks() {
             "# a long remark that\n#goes on here\ndracofeu postfix\n",
         ),
     ] {
-        assert_eq!(mended(text, &nico()).0, after);
+        assert_eq!(fix_haresources(text, &nico()).0, after);
     }
-    let (after, said) = mended("the web server\ndracofeu postfix\n", &nico());
+    let (after, said) = fix_haresources("the web server\ndracofeu postfix\n", &nico());
     assert_eq!(after, "the web server\ndracofeu postfix\n");
-    assert!(said.contains("if it is a remark, put a `#` in front"), "{said}");
+    assert!(said.contains("if this is a comment, start the line with `#`"), "{said}");
 }
 
 #[test]
 fn a_line_for_each_machine_is_one_too_many() {
     let text = "nico.test.local 192.168.1.5 postfix\ndracofeu 192.168.1.5 postfix\n";
-    let (after, said) = mended(text, &nico());
-    assert!(said.contains("one line serves all nodes") && said.contains("delete this line"), "{said}");
+    let (after, said) = fix_haresources(text, &nico());
+    assert!(said.contains("one line covers all nodes") && said.contains("delete this line"), "{said}");
     assert_eq!(after, "nico.test.local 192.168.1.5 postfix\n#dracofeu 192.168.1.5 postfix\n");
-    // The same written in another way is the same.
-    let (after, said) = mended(&text.replace("feu 192.168.1.5", "feu IPaddr::192.168.1.5/24"), &nico());
-    assert!(said.contains("runs the same as line 1"), "{said}");
+    // A different spelling of the same address is a duplicate too.
+    let (after, said) = fix_haresources(&text.replace("feu 192.168.1.5", "feu IPaddr::192.168.1.5/24"), &nico());
+    assert!(said.contains("the same resources as line 1"), "{said}");
     assert!(after.contains("\n#dracofeu"), "{after}");
-    let (after, said) = mended("nico.test.local 192.168.1.5 apache2\ndracofeu 192.168.1.5 postfix\n", &nico());
-    assert!(said.contains("write `postfix` at the end of line 1, and delete this one"), "{said}");
+    let (after, said) = fix_haresources("nico.test.local 192.168.1.5 apache2\ndracofeu 192.168.1.5 postfix\n", &nico());
+    assert!(said.contains("append `postfix` to line 1, and delete this line"), "{said}");
     assert!(after.contains("\ndracofeu 192"), "{after}");
 }
 
 #[test]
 fn services_have_the_names_of_this_distribution() {
     let mut around = with_systemd(nico());
-    let (after, said) = mended("dracofeu 192.168.1.5 httpd nfs nfslock\n", &around);
+    let (after, said) = fix_haresources("dracofeu 192.168.1.5 httpd nfs nfslock\n", &around);
     assert_eq!(after, "dracofeu 192.168.1.5 apache2 nfs nfslock\n");
-    for part in ["probably `apache2` was meant", "call it `nfs-kernel-server`", "together with `nfs-kernel-server`"] {
+    for part in ["did you mean `apache2`?", "call it `nfs-kernel-server`", "together with `nfs-kernel-server`"] {
         assert!(said.contains(part), "{part} is missing in {said}");
     }
     around.catalogue.units.insert("nfs-kernel-server.service".into());
-    assert_eq!(mended("dracofeu httpd nfs\n", &around).0, "dracofeu apache2 nfs-kernel-server\n");
+    assert_eq!(fix_haresources("dracofeu httpd nfs\n", &around).0, "dracofeu apache2 nfs-kernel-server\n");
 }
 
 #[test]
@@ -210,9 +209,9 @@ fn a_key_with_the_words_of_the_program_that_made_it_is_told() {
 }
 
 #[test]
-fn quotes_and_dashes_of_a_word_processor_are_named_and_mended() {
-    let (after, said) = mended("\u{201c}dracofeu\u{201d} \u{201c}postfix\u{201d}\n", &nico());
-    assert!(said.contains("no quotes are needed here"), "{said}");
+fn quotes_and_dashes_of_a_word_processor_are_explained_and_fixed() {
+    let (after, said) = fix_haresources("\u{201c}dracofeu\u{201d} \u{201c}postfix\u{201d}\n", &nico());
+    assert!(said.contains("remove quotes and typographic dashes"), "{said}");
     assert_eq!(after, "dracofeu postfix\n");
 }
 

@@ -1,6 +1,6 @@
-//! What people may call a group, and under which word it is shown.
+//! Tests for group names and display labels.
 use crate::common::{brief, nico, with_haresources};
-use systole_config::{called, labels, read};
+use systole_config::{Configuration, called, labels, read};
 
 #[test]
 fn a_name_is_read_as_it_was_meant_or_refused_with_the_cause() {
@@ -29,7 +29,8 @@ fn each_label_means_its_own_group_even_where_names_differ_by_case_alone() {
     let text = "dracofeu 192.168.1.5\n#@ name=shop\ndracofeu 192.168.1.6\n#@ name=Shop\ndracofeu IPaddr2::192.168.1.7/24/eth0\n";
     let read = read(&with_haresources(text), &nico());
     assert_eq!(read.diagnostics.iter().map(brief).collect::<Vec<_>>(), ["warning group-name-twice haresources:3:1"]);
-    let groups = read.configuration.unwrap().groups;
+    let Configuration { groups, core, .. } = read.configuration.unwrap();
+    assert!(core.groups.iter().all(|group| group.label() == labels(&groups)[&group.key]));
     assert_eq!(labels(&groups).into_values().collect::<Vec<_>>(), ["shop", "Shop", "192.168.1.7"]);
     assert!(labels(&groups).iter().all(|(key, label)| called(&groups)[label] == *key));
 }

@@ -1,4 +1,4 @@
-//! `#@` lines as people type them: comments, commas, quotes and odd blanks mean the same in all three files.
+//! Tests that comments, commas, quotes and Unicode spaces in `#@` lines work the same way in all three files.
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, nico, sources};
 use proptest::prelude::*;
@@ -9,14 +9,14 @@ use systole_config::fence::Way;
 use systole_config::watching::Expect;
 use systole_config::{Reading, Receiver, Severity, read};
 
-/// Good files with one more line.
+/// Parses a valid configuration with one extra line.
 pub fn with(file: FileKind, line: &str) -> Reading {
     let text = |kind, good: &str| if kind == file { format!("{good}{line}\n") } else { good.to_owned() }.into_bytes();
     let keys = text(Authkeys, &format!("{GOOD_AUTHKEYS}2 sha1 another-long-secret-word\n"));
     read(&sources(&text(HaCf, GOOD_HA_CF), &text(Haresources, GOOD_HARESOURCES), &keys), &nico())
 }
 
-/// The files start. Do they have this warning?
+/// Asserts that the configuration is valid, and returns whether it has this warning.
 #[track_caller]
 pub fn warns(reading: &Reading, code: &str) -> bool {
     assert!(reading.configuration.is_some(), "{:#?}", reading.diagnostics);
@@ -72,14 +72,15 @@ proptest! {
     }
 
     #[test]
-    fn a_line_that_is_almost_an_extension_gets_a_warning_that_shows_no_value(
+    fn a_line_that_is_almost_an_extension_gets_a_warning_that_shows_no_secret(
         (file, line) in select(LINES),
-        marker in "#([ \t\u{a0}\u{200b}]{1,2}@|＠|\\?@)\\?? ?",
+        marker in "#([ \t\u{a0}\u{200b}]{1,2}@|＠|!|\\?@)\\?? ?",
     ) {
         let read = with(file, &format!("{marker}{line} hunter2"));
         prop_assert!(warns(&read, "almost-extension"));
         let shown = format!("{:?}", read.diagnostics);
-        prop_assert!(!shown.contains("hunter2"));
+        let is_sensitive = file == Authkeys || line.contains("://");
+        prop_assert_eq!(shown.contains("hunter2"), !is_sensitive, "{}", shown);
         prop_assert_eq!(read.configuration, with(file, "").configuration);
     }
 
@@ -95,9 +96,16 @@ proptest! {
 
 #[test]
 fn disabled_lines_and_prose_are_plain_comments() {
-    for line in
-        ["##@ witness pi", "# #@ witness pi", "# @alice: ask first", "# @wes knows", "# @ 9600 baud", "# me@web"]
-    {
+    for line in [
+        "##@ witness pi",
+        "# #@ witness pi",
+        "# @alice: ask first",
+        "# @wes knows",
+        "# @ 9600 baud",
+        "# me@web",
+        "#!/bin/sh",
+        "#! we agreed",
+    ] {
         assert!(!warns(&with(HaCf, line), "almost-extension"), "{line}");
     }
     for line in ["#@ probe on #@ expire off", "udpport 694 # @ profile fast", "# @ witnes pi", "# @fastded off"] {
@@ -170,5 +178,5 @@ fn a_url_has_a_scheme_in_any_case_and_no_login() {
     let follow = |url| with(Haresources, &format!("#@ follow={url}127.0.0.1:8008/"));
     assert_eq!(follow("HTTP://"), follow("http://"));
     let shown = format!("{:?}", follow("http://user:hunter2@").diagnostics);
-    assert!(shown.contains("a user and a password cannot be sent") && !shown.contains("hunter2"), "{shown}");
+    assert!(shown.contains("credentials in the URL are not supported") && !shown.contains("hunter2"), "{shown}");
 }

@@ -1,4 +1,4 @@
-//! The tutorial's files, verbatim: every fault of them at its place, and `fix` makes them start on both machines.
+//! Tests on the tutorial's verbatim files: every error is located, and `fix` makes them valid on both nodes.
 
 use crate::common::{brief, full, machine, tutorial, with_systemd};
 use snapbox::{assert_data_eq, file};

@@ -1,4 +1,4 @@
-//! Files that start, but probably do not mean what they say.
+//! Tests for configurations that are valid, but probably not what the user intended.
 
 use crate::common::{GOOD_HA_CF, nico, with_ha_cf};
 use crate::tokens::{warns, with};
@@ -66,5 +66,50 @@ fn a_node_whose_name_looks_like_a_directive() {
         let read = read(&with_ha_cf(&format!("bcast eth0\nnode {nodes}\n")), &nico());
         assert_eq!(warns(&read, "node-like-directive"), expected, "{nodes}");
         assert!(read.configuration.unwrap().core.nodes.iter().map(|node| node.as_str()).eq(nodes.split(' ')));
+    }
+}
+
+#[test]
+fn a_recipient_that_looks_like_a_host_name() {
+    let mut host = nico();
+    host.users.push("jane.doe".into());
+    for (recipient, expected) in
+        [("ops.example.org", true), ("ops@example.org", false), ("root", false), ("jane.doe", false)]
+    {
+        let read = read(&with_ha_cf(&format!("{GOOD_HA_CF}#@ notify {recipient}\n")), &host);
+        assert_eq!(warns(&read, "bad-value"), expected, "{recipient}");
+        assert_eq!(read.configuration.unwrap().notify.len(), 1);
+    }
+}
+
+#[test]
+fn a_setting_that_overrides_an_earlier_one() {
+    for (file, lines, expected) in [
+        (HaCf, "#@ fastdead off\n#@ fastdead 400ms", true),
+        (HaCf, "#@ monitor 5s\n#@ monitor 10s", true),
+        (HaCf, "#@? fastdead later\n#@ fastdead off", false),
+        (HaCf, "#@ notify root\n#@ notify alice", false),
+        (HaCf, "#@ timeout start=5s\n#@ timeout stop=5s", false),
+        (Haresources, "#@ name=a\n#@ name=b", true),
+        (Haresources, "#@ name=a\ndracofeu 192.168.1.5\n#@ name=b", false),
+    ] {
+        assert_eq!(warns(&with(file, lines), "given-twice"), expected, "{lines}");
+    }
+}
+
+#[test]
+fn a_mistyped_setting_is_shown_in_full_unless_it_may_contain_a_secret() {
+    for (line, expected) in [
+        ("#! fastdead off", "#! fastdead off"),
+        ("# @ witness pi", "# @ witness pi"),
+        ("udpport 694 # @ profile fast", "udpport 694 # @ profile fast"),
+        ("# @ witness ssh:ha:hunter2@nas/ha", "# @ witness ***"),
+        ("#! notify https://chat.test/hunter2", "#! notify ***"),
+        ("# @ fenc dracofeu /opt/agent pw=hunter2", "# @ fenc ***"),
+        ("#@ notify https://chat.test/hunter2 # @ probe off", "#@ ***"),
+        ("stonith_host * apc a me hunter2 # @ probe off", "stonith_host ***"),
+    ] {
+        let warning = with(HaCf, line).diagnostics.into_iter().find(|found| found.code == "almost-extension");
+        assert_eq!(warning.expect(line).place.unwrap().text, expected);
     }
 }

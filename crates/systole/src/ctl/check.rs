@@ -1,8 +1,9 @@
-//! `systole check`: what is wrong in the three files, what is understood of them, and `--fix`.
-//! Not here: the rules (systole-config).
+//! `systole check`: reports problems in the configuration, summarises it, and applies `--fix`. See systole-config for
+//! the rules.
 
 mod cables;
 mod preflight;
+mod programs;
 mod render;
 mod summary;
 mod write;
@@ -22,49 +23,50 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use systole_config::{FileKind, Fixed, Reading, Severity, Sources, Surroundings, fix, printable, read};
 
+/// The options of `systole check`.
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Write corrected files: comments and order stay, the old ones are kept as NAME.before-fix
+    /// Correct the files in place, keeping comments and order; originals are saved as NAME.before-fix
     #[arg(long)]
     fix: bool,
-    /// How the result is written
+    /// Output format
     #[arg(long, value_enum, default_value = "human")]
     format: Format,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// Sentences with the lines they are about
+    /// Messages with their source lines
     Human,
-    /// One JSON object a line: the findings, then a summary
+    /// One JSON object per line: the diagnostics, then a summary
     Json,
 }
 
-/// Exit status: 0 fine, 1 warnings, 2 errors.
+/// Runs the command. Exits with 0 if all is fine, 1 for warnings, and 2 for errors.
 pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
     if crate::witness::duties::are_of_this_machine(paths) {
         return super::witness::here::check(paths, arguments.format == Format::Json, render);
     }
     let (sources, around) = surroundings::gather(paths);
-    let mut outcome = Outcome { reading: read(&sources, &around), mended: None, failed: None };
+    let mut outcome = Outcome { reading: read(&sources, &around), applied: None, failed: None };
     if arguments.fix {
         let fixed = fix(&sources, &around);
         match write::all(&fixed) {
             Ok(done) => {
-                // What counts is what now lies on the disk.
+                // Read the files again, to report on what was actually written.
                 let (sources, around) = surroundings::gather(paths);
                 outcome.reading = read(&sources, &around);
-                outcome.mended = Some((done, fixed.assumptions));
+                outcome.applied = Some((done, fixed.assumptions));
             }
-            Err(why) => outcome.failed = Some(why),
+            Err(error) => outcome.failed = Some(format!("{error:#}")),
         }
     }
-    let copies = outcome.reading.configuration.as_ref().map(super::copy::findings);
-    outcome.reading.diagnostics.extend(copies.into_iter().flatten());
-    let agents = outcome.reading.configuration.as_ref().map(super::ocf::findings);
-    outcome.reading.diagnostics.extend(agents.into_iter().flatten());
-    let unstartable = outcome.reading.configuration.as_ref().map(preflight::findings);
-    outcome.reading.diagnostics.extend(unstartable.into_iter().flatten());
+    if let Reading { configuration: Some(configuration), diagnostics, .. } = &mut outcome.reading {
+        diagnostics.extend(super::copy::findings(configuration));
+        diagnostics.extend(super::ocf::findings(configuration));
+        diagnostics.extend(programs::findings(configuration));
+        diagnostics.extend(preflight::findings(configuration));
+    }
     let text = match arguments.format {
         Format::Human => outcome.human(&sources, &around, &renderer()),
         Format::Json => outcome.json(&around),
@@ -75,18 +77,18 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
 
 struct Outcome {
     reading: Reading,
-    /// What `--fix` did, and what it took for granted.
-    mended: Option<(Vec<String>, Vec<String>)>,
-    /// Why `--fix` could not write.
+    /// The changes that `--fix` made, and its assumptions.
+    applied: Option<(Vec<String>, Vec<String>)>,
+    /// The error that prevented `--fix` from writing.
     failed: Option<String>,
 }
 
 impl Outcome {
     fn human(&self, sources: &Sources, around: &Surroundings, renderer: &Renderer) -> String {
         let mut text = String::new();
-        if let Some((done, assumptions)) = &self.mended {
+        if let Some((done, assumptions)) = &self.applied {
             if done.is_empty() {
-                text.push_str("fix: nothing to write\n");
+                text.push_str("fix: no changes made\n");
             }
             done.iter().for_each(|line| text.push_str(&format!("fix: {line}\n")));
             assumptions.iter().for_each(|line| text.push_str(&format!("assumed: {line}\n")));
@@ -101,11 +103,11 @@ impl Outcome {
             let lit = cables::lit(configuration, &around.interfaces);
             text.push_str(&cables::human(&cables::look(configuration), &lit));
             text.push_str(&level::for_people(configuration, &around.idle_links(&configuration.media)));
-        } else if self.mended.is_none() {
+        } else if self.applied.is_none() {
             text.push_str(&preview(&sources.plain(), &fix(sources, around)));
         }
         if let Some(why) = &self.failed {
-            text.push_str(&format!("error: the files were not mended: {why}\n"));
+            text.push_str(&format!("error: cannot apply the fixes: {why}\n"));
         }
         text.push_str(&self.count());
         text
@@ -127,7 +129,7 @@ impl Outcome {
             text.push_str(&json!(diagnostic).to_string());
             text.push('\n');
         }
-        let (done, assumptions) = self.mended.clone().unwrap_or_default();
+        let (done, assumptions) = self.applied.clone().unwrap_or_default();
         let level = |c| level::for_programs(c, &around.idle_links(&c.media));
         let level = self.reading.configuration.as_ref().and_then(level);
         let summary = json!({"summary": {
@@ -147,7 +149,7 @@ impl Outcome {
     }
 }
 
-/// What `--fix` would write; nothing when it could mend nothing.
+/// Describes what `--fix` would change. Empty if it would change nothing.
 fn preview(sources: &Sources, fixed: &Fixed) -> String {
     if fixed.files.is_empty() && fixed.chmod.is_empty() {
         return String::new();
@@ -156,7 +158,7 @@ fn preview(sources: &Sources, fixed: &Fixed) -> String {
     for file in &fixed.files {
         // Lines of authkeys are never shown.
         if file.kind == FileKind::Authkeys {
-            text.push_str(&format!("  {}: mended\n", file.path.display()));
+            text.push_str(&format!("  {}: corrected (contents not shown)\n", file.path.display()));
             continue;
         }
         let before = match file.kind {

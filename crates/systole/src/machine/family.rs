@@ -1,27 +1,27 @@
-//! Processes by their relations, as /proc tells them: groups, descendants, what an agent left behind.
-//! Not here: starting any.
+//! Inspects and signals process trees through /proc: process groups, descendants, and processes that an agent left
+//! running.
 
 use rustix::process::{Pid, Signal};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The few fields of /proc/PID/stat that say who belongs to whom.
+/// The fields of /proc/PID/stat that identify a process and its relatives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Kin {
     pub pid: i32,
     pub parent: i32,
     pub group: i32,
-    /// Start time in clock ticks since boot: with it a number used again is not taken for the old process.
+    /// The start time in clock ticks since boot, which detects a reused PID.
     pub started: u64,
 }
 
 impl Kin {
-    /// `None` when there is no such process, or it is dead and only waits to be reaped.
+    /// Reads a process. Returns `None` if it does not exist or is a zombie.
     pub fn of(pid: i32) -> Option<Kin> {
         let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         parse(&text)
     }
 
-    /// Every living process this one may see.
+    /// Lists all running processes that are visible to this one.
     pub fn all() -> Vec<Kin> {
         let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };
         let pid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok();
@@ -35,7 +35,7 @@ pub fn ticks_now() -> u64 {
     std::time::Duration::try_from(now).map_or(0, |now| crate::time::ms(now) / 10)
 }
 
-/// The name in parentheses may hold anything, so fields are counted from the last parenthesis.
+/// Parses /proc/PID/stat. The command name may contain any character, so fields are counted from the last parenthesis.
 fn parse(text: &str) -> Option<Kin> {
     let pid = text.split(' ').next()?.parse().ok()?;
     let mut fields = text.get(text.rfind(')')? + 1..)?.split_ascii_whitespace();
@@ -51,7 +51,7 @@ fn parse(text: &str) -> Option<Kin> {
 /// Signals a whole process group and all descendants of its leader, also those that left the group.
 pub fn signal(leader: Pid, signal: Signal) {
     let family = descendants(leader.as_raw_pid(), &Kin::all());
-    // The group first: a shell whose child alone has died goes on with its next line.
+    // Signal the group first: a shell whose child died first would continue with its next command.
     let _ = rustix::process::kill_process_group(leader, signal);
     for pid in family.into_iter().filter_map(Pid::from_raw) {
         let _ = rustix::process::kill_process(pid, signal);
@@ -71,7 +71,7 @@ fn descendants(leader: i32, all: &[Kin]) -> BTreeSet<i32> {
     }
 }
 
-/// Living members of a process group whose leader has ended.
+/// The surviving members of a process group whose leader has exited.
 #[derive(Debug, Clone)]
 pub struct Leftover {
     group: Pid,
@@ -79,17 +79,16 @@ pub struct Leftover {
 }
 
 impl Leftover {
-    /// What lives in the group now.
+    /// Records the group's current members. Returns `None` if it has none.
     pub fn find(group: Pid) -> Option<Leftover> {
-        // Cheap question first: most agents leave nothing.
+        // Do the cheap test first, because most agents leave nothing running.
         rustix::process::test_kill_process_group(group).ok()?;
         let in_group = |kin: &Kin| kin.group == group.as_raw_pid();
         let members: Vec<Kin> = Kin::all().into_iter().filter(in_group).collect();
         (!members.is_empty()).then_some(Leftover { group, members })
     }
 
-    /// Does one of those seen at the start still live in the group? Then the number was never free,
-    /// so the group is still theirs.
+    /// Returns whether a recorded member is still in the group. If so, the group ID cannot have been reused.
     pub fn lives(&self) -> bool {
         let same =
             |seen: &Kin| Kin::of(seen.pid).is_some_and(|now| now.started == seen.started && now.group == seen.group);
@@ -104,23 +103,23 @@ impl Leftover {
     }
 }
 
-/// Everybody who lives at one moment: number and start time.
+/// Returns the PID and start time of every running process.
 pub fn everybody() -> BTreeSet<(i32, u64)> {
     Kin::all().into_iter().map(|kin| (kin.pid, kin.started)).collect()
 }
 
-/// What a start may have left alive. A daemon leaves the family of its script, so everybody counts who came meanwhile and has no
-/// parents, unless it belongs to another unit of systemd.
+/// The processes that a start script may have left running. A daemon detaches from its script, so this includes every
+/// new process that was reparented to init, unless it belongs to another systemd unit.
 #[derive(Debug, Default)]
 pub struct Orphans {
     living: Vec<Kin>,
-    /// There was somebody.
+    /// At least one such process was found initially.
     pub any: bool,
 }
 
 impl Orphans {
-    /// `before`: the processes that lived before the start. `may_be`: whether a unit can be that of
-    /// the script.
+    /// Finds the orphans that are not in `before`, the snapshot from before the start. `may_be` decides whether a
+    /// systemd unit could belong to the script.
     pub fn since(before: &BTreeSet<(i32, u64)>, may_be: impl Fn(&str) -> bool) -> Orphans {
         let is_new = |kin: &Kin| !before.contains(&(kin.pid, kin.started));
         let new: BTreeMap<i32, Kin> = Kin::all().into_iter().filter(is_new).map(|kin| (kin.pid, kin)).collect();
@@ -141,7 +140,7 @@ impl Orphans {
         Orphans { any: !living.is_empty(), living }
     }
 
-    /// Does any of them live, or what they have begun since?
+    /// Updates the list, and returns whether any orphan or one of its children is still running.
     pub fn live(&mut self) -> bool {
         let known: BTreeSet<i32> = self.living.iter().map(|kin| kin.pid).collect();
         let same = |kin: &Kin| self.living.iter().any(|seen| (seen.pid, seen.started) == (kin.pid, kin.started));

@@ -1,5 +1,4 @@
-//! The processes that listen on a port, in the caller's network namespace.
-//! Not here: what the process is.
+//! Finds listening TCP sockets and their processes, in the caller's network namespace.
 
 use super::family::Kin;
 use rustix::io::Errno;
@@ -8,11 +7,11 @@ use std::fs::{read_dir, read_link};
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The state of a socket that listens; the kernel lists these before all others.
+/// The `TCP_LISTEN` state in /proc/net/tcp. The kernel lists these sockets first.
 const LISTENS: &str = "0A";
 
-/// Does anybody listen there? `at` is loopback for one that would listen everywhere. Asked by trying the place: the kernel
-/// takes ten milliseconds to list its connections, which a takeover has not.
+/// Returns whether the address is in use. A loopback address stands for the wildcard address. This tries to bind,
+/// because listing the sockets takes 10 ms, which is too slow during a failover.
 pub fn is_taken(at: SocketAddr) -> bool {
     let place = match at.ip() {
         ip if !ip.is_loopback() => at,
@@ -21,12 +20,12 @@ pub fn is_taken(at: SocketAddr) -> bool {
     };
     let family = if place.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let tried = net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None).and_then(|socket| {
-        // What only waits for its last packets is in nobody's way.
+        // Ignore sockets in `TIME_WAIT`, which do not block a server.
         net::sockopt::set_socket_reuseaddr(&socket, true)?;
         net::bind(&socket, &place)
     });
     match tried {
-        // Low ports are for root; others look.
+        // Only root can bind low ports, so other users fall back to the socket table.
         Err(Errno::ACCESS) => !sockets(at).is_empty(),
         tried => tried == Err(Errno::ADDRINUSE),
     }
@@ -39,12 +38,12 @@ pub fn listeners() -> impl Iterator<Item = (SocketAddr, String)> {
     files.into_iter().flat_map(move |file| lines(file).map_while(Result::ok).skip(1).map_while(|line| listener(&line)))
 }
 
-/// Where somebody listens on that port of this machine.
+/// Returns the address of a socket that listens on `port`.
 pub fn place(port: u16) -> Option<SocketAddr> {
     listeners().map(|(at, _)| at).find(|at| at.port() == port)
 }
 
-/// The sockets that keep others from listening there.
+/// Returns the listening sockets that conflict with `at`, as `socket:[INODE]`.
 pub fn sockets(at: SocketAddr) -> Vec<String> {
     let meets = |(local, _): &(SocketAddr, String)| {
         let everywhere = local.ip().is_unspecified() || at.ip().is_loopback();
@@ -53,7 +52,7 @@ pub fn sockets(at: SocketAddr) -> Vec<String> {
     listeners().filter(meets).map(|(_, inode)| format!("socket:[{inode}]")).collect()
 }
 
-/// Has the process one of them open?
+/// Returns whether the process has one of the sockets open.
 pub fn has(pid: i32, sockets: &[String]) -> bool {
     open_files(pid).any(|link| sockets.contains(&link))
 }
@@ -64,8 +63,8 @@ pub fn open_files(pid: i32) -> impl Iterator<Item = String> {
     open.filter_map(|entry| read_link(entry.path()).ok()?.into_os_string().into_string().ok())
 }
 
-/// How often the processes that listen there have been given a processor: a live server runs when a request comes. Nothing where
-/// none is seen, or one of them waits for its turn on a busy machine.
+/// Sums the context switches of the processes that listen on `at`. The sum grows when a live server handles a request.
+/// Returns `None` if there is no such process, or if one is runnable and may just be waiting for a CPU.
 pub fn turns(at: SocketAddr) -> Option<u64> {
     let sockets = sockets(at);
     let listen = Kin::all().into_iter().filter(|kin| has(kin.pid, &sockets));
@@ -78,7 +77,7 @@ pub fn turns(at: SocketAddr) -> Option<u64> {
     all.filter(|turns| !turns.is_empty()).map(|turns| turns.iter().sum())
 }
 
-/// The count of one thread, from its `status`; nothing while it waits for a processor.
+/// Reads a thread's context switches from its `status` file. Returns `None` while it is runnable.
 fn turns_of(status: &str) -> Option<u64> {
     let value = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let count = |name| value(name).and_then(|count| count.parse::<u64>().ok());
@@ -86,7 +85,7 @@ fn turns_of(status: &str) -> Option<u64> {
     (!waits).then_some(count("voluntary_ctxt_switches:")? + count("nonvoluntary_ctxt_switches:")?)
 }
 
-/// A line of the kernel's table, if its socket listens: where, and the number of the socket.
+/// Parses a line of /proc/net/tcp into the local address and inode, if the socket is listening.
 fn listener(line: &str) -> Option<(SocketAddr, String)> {
     let mut words = line.split_whitespace().skip(1);
     let (address, port) = words.next()?.split_once(':')?;

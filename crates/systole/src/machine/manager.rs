@@ -1,5 +1,4 @@
-//! The service manager that runs the daemon, and starts it again when it ends.
-//! Not here: services that are resources (hands/agent).
+//! Detects the service manager that runs the daemon and restarts it when it exits.
 
 use super::family::Kin;
 use super::surroundings::UNIT_DIRECTORIES;
@@ -8,6 +7,7 @@ use std::path::Path;
 
 const UNIT: &str = "systoled.service";
 
+/// A supported service manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Manager {
     Systemd,
@@ -15,7 +15,7 @@ pub enum Manager {
 }
 
 impl Manager {
-    /// The one that runs on this machine and has our unit or script.
+    /// Returns the running service manager, if Systole's unit or init script is installed for it.
     pub fn installed() -> Option<Manager> {
         let exists = |path| Path::new(path).exists();
         if exists("/run/systemd/system") && UNIT_DIRECTORIES.iter().any(|dir| Path::new(dir).join(UNIT).exists()) {
@@ -24,7 +24,7 @@ impl Manager {
         (exists("/run/openrc/softlevel") && exists("/etc/init.d/systoled")).then_some(Manager::OpenRc)
     }
 
-    /// The one that started this heart. Only that one can stop it for good.
+    /// Returns the service manager that started the daemon `pid`. Only that manager can stop it without a restart.
     pub fn of(pid: u32) -> Option<Manager> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         if groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT)) {
@@ -34,7 +34,7 @@ impl Manager {
         (supervisor.trim().parse() == Ok(Kin::of(pid.cast_signed())?.parent)).then_some(Manager::OpenRc)
     }
 
-    /// Its command line for `start`, `stop` or `status` of the daemon.
+    /// Returns the command line for `start`, `stop` or `status` of the daemon.
     pub fn command(self, verb: &str) -> [&str; 3] {
         match self {
             Manager::Systemd => ["systemctl", verb, "systoled"],

@@ -1,50 +1,56 @@
-//! The daemon that runs here, known by the lock that only a living heart holds: no file with a number in it that could
-//! be stale, and found also while it does not answer.
-//! Not here: asking it anything.
+//! Finds the running daemon by the lock that its heart process holds. Unlike a PID file, the lock cannot be stale, and
+//! unlike the control socket, it works while the daemon is unresponsive.
 
 use super::family::Kin;
 use super::surroundings;
 use crate::paths::Paths;
 use crate::state::accepted;
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// Clock ticks in a second as /proc counts them; the kernel promises this number to programs.
+/// The clock ticks per second in /proc (`USER_HZ`), which is part of the kernel's ABI.
 const TICKS: u64 = 100;
 
-/// Process id of the heart that holds the lock in `run_dir`.
+/// Returns the PID of the heart process that holds the lock in `run_dir`.
 pub fn pid(run_dir: &Path) -> Option<u32> {
     let inode = fs::metadata(run_dir.join("heart.lock")).ok()?.ino();
     let locks = fs::read_to_string("/proc/locks").ok()?;
     holders(&locks, inode).find(|pid| is_ours(*pid))
 }
 
-/// Takes that lock. Two hearts on one machine with one state would be two nodes of one name.
+/// The reason why the daemon's lock cannot be acquired.
+#[derive(Debug, thiserror::Error)]
+pub enum LockError {
+    #[error("cannot create directory {}: {error}; create it, or choose another with --run-dir", .path.display())]
+    Directory { path: PathBuf, error: io::Error },
+    #[error("cannot open {}: {error}", .path.display())]
+    Open { path: PathBuf, error: io::Error },
+    #[error("already running: another systoled holds {}; see `systole status`", .path.display())]
+    AlreadyRunning { path: PathBuf },
+    #[error("cannot lock {}: {error}", .path.display())]
+    Lock { path: PathBuf, error: io::Error },
+}
+
+/// Acquires the daemon's lock. Two daemons that share their state would act as two nodes with the same name.
 ///
 /// # Errors
-/// A sentence.
-pub fn lock(run_dir: &Path) -> Result<fs::File, String> {
-    fs::create_dir_all(run_dir).map_err(|e| {
-        format!(
-            "cannot make the directory {}: {e}; make it, or name another one (see systoled --help)",
-            run_dir.display()
-        )
-    })?;
+/// Another daemon is running, or the lock file cannot be created or locked.
+pub fn lock(run_dir: &Path) -> Result<fs::File, LockError> {
+    fs::create_dir_all(run_dir).map_err(|error| LockError::Directory { path: run_dir.to_owned(), error })?;
     let path = run_dir.join("heart.lock");
     let file = fs::OpenOptions::new()
         .create(true)
         .truncate(false)
         .write(true)
         .open(&path)
-        .map_err(|e| format!("cannot open {}: {e}", path.display()))?;
+        .map_err(|error| LockError::Open { path: path.clone(), error })?;
     match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
-            Err(format!("already running: another systoled holds {}; `systole status` shows it", path.display()))
-        }
-        Err(e) => Err(format!("cannot lock {}: {e}", path.display())),
+        Err(rustix::io::Errno::WOULDBLOCK) => Err(LockError::AlreadyRunning { path }),
+        Err(error) => Err(LockError::Lock { path, error: error.into() }),
     }
 }
 
@@ -52,7 +58,7 @@ pub fn lock(run_dir: &Path) -> Result<fs::File, String> {
 fn holders(locks: &str, inode: u64) -> impl Iterator<Item = u32> {
     locks.lines().filter_map(move |line| {
         let mut fields = line.split_ascii_whitespace().skip(1);
-        // A waiter has an arrow in this place.
+        // Processes that only wait for a lock have `->` in this field.
         if fields.next()? != "FLOCK" {
             return None;
         }
@@ -62,19 +68,20 @@ fn holders(locks: &str, inode: u64) -> impl Iterator<Item = u32> {
     })
 }
 
-/// An inode number alone may come from another file system.
+/// Checks the process name too, because another file system may use the same inode number.
 fn is_ours(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|name| name.starts_with("systole"))
 }
 
-/// The node name as the daemon finds it.
+/// Returns the local node name, determined as the daemon does.
 pub fn node(paths: &Paths) -> String {
     let named = surroundings::named_in(&paths.config());
     named.nodeinfo.unwrap_or(named.uname).to_lowercase()
 }
 
-/// The configuration files that differ from those which the daemon `pid` runs by. File times are only the fallback for a file whose
-/// accepted copy is missing or unreadable for this user, because the start of a process is known to a hundredth of a second only.
+/// Returns the configuration files that differ from those the daemon `pid` is using. Modification times are only a
+/// fallback for when the daemon's saved copy is missing or unreadable, because a process's start time is accurate to
+/// only 10 ms.
 pub fn changed_files(paths: &Paths, pid: u32) -> Vec<&'static str> {
     let (directory, accepted) = (paths.config(), accepted::directory(&paths.state_dir));
     let is_newer = |name: &str| {
@@ -88,9 +95,8 @@ pub fn changed_files(paths: &Paths, pid: u32) -> Vec<&'static str> {
     ["ha.cf", "haresources", "authkeys"].into_iter().filter(is_changed).collect()
 }
 
-/// Does the daemon run by ha.cf and haresources as they are? One that was copied with its time may be older than the daemon, and new
-/// to it all the same. Nothing where it has not written down by which it runs, as an earlier version,
-/// or where this user may not read that.
+/// Returns whether the daemon is using the current ha.cf and haresources. Compares contents, because a copied file may
+/// keep an old timestamp. Returns `None` if the daemon saved no copy (older versions), or this user cannot read it.
 pub fn goes_by_these(paths: &Paths) -> Option<bool> {
     let read = |directory: PathBuf, name| fs::read(directory.join(name)).ok();
     let accepted = accepted::directory(&paths.state_dir);
@@ -98,7 +104,7 @@ pub fn goes_by_these(paths: &Paths) -> Option<bool> {
     read(accepted.clone(), "ha.cf").is_some().then(|| ["ha.cf", "haresources"].into_iter().all(same))
 }
 
-/// By the wall clock, to a hundredth of a second.
+/// Returns the wall-clock start time of a process, accurate to 10 ms.
 fn began(pid: u32) -> Option<SystemTime> {
     let ticks = Kin::of(i32::try_from(pid).ok()?)?.started;
     let since_boot = Duration::from_millis(ticks.saturating_mul(1000) / TICKS);
@@ -107,7 +113,7 @@ fn began(pid: u32) -> Option<SystemTime> {
     SystemTime::now().checked_sub(uptime.saturating_sub(since_boot))
 }
 
-/// Does it stand still by a signal (or a debugger)?
+/// Returns whether the process is stopped by a signal or a debugger.
 pub fn stands_still(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['T', 't']))

@@ -1,27 +1,27 @@
-//! Whether a script can know the question `status`, and whether it is a copy, by its text alone.
-//! Not here: asking it.
+//! Determines a script's capabilities from its text, without running it.
 
 use std::io::Read;
 use std::path::Path;
 
-/// No script that is read by people is longer.
+/// Files larger than this are unlikely to be ordinary scripts, and are not analysed.
 const LONGEST: u64 = 64 * 1024;
 const SHELLS: [&str; 4] = ["sh", "bash", "dash", "ksh"];
 
-/// True only where that is certain: a shell script that nowhere speaks of `status` and gives the word that it is called with
-/// to nobody. Called with `status` it would do what it does for every other word.
+/// Returns true only if the script certainly lacks a `status` action: it is a shell script that never mentions `status`
+/// and never passes its arguments on. Calling it with `status` would run its default branch.
 pub fn cannot_answer(path: &Path) -> bool {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(LONGEST + 1).read_to_string(&mut text));
     read.is_ok_and(|length| length as u64 <= LONGEST) && is_deaf(&text)
 }
 
-/// It says in its first lines that it knows the verbs of a copy. Trying them on any script might start its service.
+/// Returns whether the header declares a replica script. Probing with a replica verb instead might start an ordinary
+/// script's service.
 pub fn is_copy(path: &Path) -> bool {
     declares(path, b"# systole: copy")
 }
 
-/// Does this replica script report facts, and know the verbs `rebuild` and `remove`?
+/// Returns whether the replica script uses protocol 2: it reports its state, and supports `rebuild` and `remove`.
 pub fn has_protocol_2(path: &Path) -> bool {
     declares(path, b"# systole: protocol 2")
 }
@@ -33,7 +33,7 @@ fn declares(path: &Path, marker: &[u8]) -> bool {
         && head.split(|byte| *byte == b'\n').take(20).any(|line| line.trim_ascii().eq_ignore_ascii_case(marker))
 }
 
-/// It may leave its work to a unit of any name.
+/// Returns whether the script calls `systemctl`, and so may delegate to a unit of any name.
 pub fn speaks_to_systemd(path: &Path) -> bool {
     std::fs::read(path).is_ok_and(|text| text.windows(9).any(|word| word == b"systemctl"))
 }
@@ -54,7 +54,7 @@ fn may_know(line: &str) -> bool {
     let lower = line.to_ascii_lowercase();
     let says = ["status", "monitor"].iter().any(|word| lower.contains(word));
     let reads_another = line.starts_with(". ") || line.starts_with("source ");
-    // A comparison looks at the word and gives it to nobody.
+    // A comparison uses the argument without passing it on.
     let compares = ["case ", "if ", "[ ", "test "].iter().any(|start| line.starts_with(start));
     let gives = ["$1", "${1", "$@", "${@", "$*", "${*", "$2", "$#", "${!"].iter().any(|word| line.contains(word));
     says || reads_another || gives && !compares

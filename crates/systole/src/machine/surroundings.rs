@@ -1,5 +1,5 @@
-//! Gathers the three files and the facts of this machine that reading them needs; no program is run for it.
-//! Not here: what follows from them (systole-config).
+//! Reads the configuration files, and gathers the host facts that systole-config needs to validate them. Runs no
+//! external programs.
 
 pub mod interfaces;
 mod names;
@@ -21,33 +21,34 @@ use systole_config::profile::LongestSilence;
 use systole_config::{DirectoryFact, FILE_MAX, SourceFile, Sources, Surroundings, Unreadable, Why};
 use systole_sys::watchdog::{self, Flaw};
 
-/// Where mail is taken.
+/// The port of a local mail server.
 const SMTP: u16 = 25;
 
-/// Reads files and facts. Whatever cannot be found out is left empty, which means "not known".
+/// Reads the files and the host facts. Facts that cannot be determined are left empty, which means "unknown".
 pub fn gather(paths: &Paths) -> (Sources, Surroundings) {
     let sources = sources(paths);
     let around = around(paths, &sources);
     (sources, around)
 }
 
-/// The three files alone.
+/// Reads the three configuration files.
 pub fn sources(paths: &Paths) -> Sources {
     sources_in(&paths.config())
 }
 
+/// Reads the three configuration files from `directory`.
 pub fn sources_in(directory: &Path) -> Sources {
     let source = |name| source(&directory.join(name));
     Sources { ha_cf: source("ha.cf"), haresources: source("haresources"), authkeys: source("authkeys") }
 }
 
-/// Only what this machine is called.
+/// Returns host facts that contain only the host name and nodeinfo.
 pub fn named_in(directory: &Path) -> Surroundings {
     let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
     Surroundings { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..Surroundings::default() }
 }
 
-/// The facts of this machine that concern these files.
+/// Gathers the host facts that are relevant to this configuration.
 pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
     let directory = paths.config();
     let plain = sources.plain();
@@ -75,7 +76,7 @@ pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
     }
 }
 
-/// Nothing where this user may not look.
+/// Returns the path with its mode, which is `None` if the file is missing. Returns nothing if the path is inaccessible.
 fn mode(path: PathBuf) -> Option<(PathBuf, Option<u32>)> {
     match fs::metadata(&path) {
         Ok(facts) => Some((path, Some(facts.mode() & 0o7777))),
@@ -83,21 +84,22 @@ fn mode(path: PathBuf) -> Option<(PathBuf, Option<u32>)> {
     }
 }
 
-/// The call is tried, because distributions backport it and containers filter it.
+/// Returns the kernel release if `pidfd_open` fails. The version alone is not enough: distributions backport the call,
+/// and containers filter it.
 fn old_kernel() -> Option<String> {
     let error = systole_sys::spawn::pidfd(std::process::id()).err()?;
     matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::PermissionDenied)
         .then(|| rustix::system::uname().release().to_string_lossy().into_owned())
 }
 
-/// The words behind the nodes.
+/// Returns the resource part of all haresources lines.
 fn named(haresources: &[u8]) -> String {
     let text = String::from_utf8_lossy(haresources).replace("\\\n", " ");
     let code = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim_start());
     code.filter_map(|line| Some(line.split_once(char::is_whitespace)?.1)).collect::<Vec<_>>().join(" ")
 }
 
-/// What the daemon wrote down of the last week, if this user may read it.
+/// Reads the heartbeat gaps that the daemon recorded in the last week, if this user has access.
 fn silences(paths: &Paths) -> BTreeMap<String, LongestSilence> {
     let bytes = fs::read(paths.state_dir.join(crate::state::silences::FILE)).unwrap_or_default();
     let week = crate::state::silences::weeks(&bytes, crate::state::silences::today());
@@ -120,7 +122,7 @@ fn source(path: &Path) -> Result<SourceFile, Unreadable> {
 }
 
 fn read(path: &Path) -> io::Result<SourceFile> {
-    // A named pipe in the place of a file must not hold the start.
+    // Open without blocking, so that a named pipe cannot hang the daemon's start.
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     let facts = file.metadata()?;
@@ -128,12 +130,12 @@ fn read(path: &Path) -> io::Result<SourceFile> {
         return Err(ErrorKind::IsADirectory.into());
     }
     if !facts.is_file() {
-        return Err(io::Error::other("it is no regular file"));
+        return Err(io::Error::other("not a regular file"));
     }
     if facts.len() > FILE_MAX as u64 {
         return Err(ErrorKind::FileTooLarge.into());
     }
-    // Big enough at once: a growing buffer would leave copies of keys behind.
+    // Allocate once: growing the buffer would leave copies of secrets in freed memory.
     let mut text = Vec::with_capacity(FILE_MAX + 1);
     file.take(FILE_MAX as u64 + 1).read_to_end(&mut text)?;
     if text.len() > FILE_MAX {
@@ -142,7 +144,7 @@ fn read(path: &Path) -> io::Result<SourceFile> {
     Ok(SourceFile { path: path.to_owned(), text: text.into(), mode: facts.mode() & 0o7777, uid: facts.uid() })
 }
 
-/// Of a small file, as its user meant it.
+/// Reads the first line of a small file, in any supported encoding.
 pub fn first_line(path: &Path) -> Option<String> {
     let mut text = Vec::new();
     File::open(path).ok()?.take(4096).read_to_end(&mut text).ok()?;
@@ -167,13 +169,13 @@ fn ttys(sources: &Sources) -> Vec<PathBuf> {
     found
 }
 
-/// What is known against the devices of `watchdog` lines; none is opened for it.
+/// Returns the problems of the configured watchdog devices, without opening them.
 fn watchdogs(sources: &Sources) -> BTreeMap<PathBuf, (String, String)> {
     let Ok(file) = &sources.ha_cf else { return BTreeMap::new() };
     let text = String::from_utf8_lossy(&file.text);
     let named = text.lines().filter_map(|line| line.trim_start().strip_prefix("watchdog"));
     let paths = named.flat_map(str::split_whitespace).filter(|word| word.starts_with('/')).map(PathBuf::from);
-    // The daemon loads that driver.
+    // A missing device is fine if the daemon can load its driver.
     let comes = |flaw: &Flaw| *flaw == Flaw::Missing && watchdog::can_be_loaded();
     let flaw = |path: PathBuf| {
         let flaw = watchdog::look(&path).filter(|flaw| !comes(flaw))?;

@@ -1,5 +1,4 @@
-//! A device that switches a node off, as the program uses it. Nothing here shows a secret when it is printed.
-//! Not here: how a line spells it (fence.rs), calling it (systole, hands/fence).
+//! The configuration of a fence device. `Debug` and `Display` never reveal its secrets.
 
 use crate::extension::notify::Hook;
 use serde::{Deserialize, Serialize};
@@ -8,31 +7,33 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_core::NodeName;
 
-/// Where a program is looked for, in this order.
+/// The search path for fence programs.
 const PROGRAMS: [&str; 4] = ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"];
 
-/// One way to switch one node off.
+/// A fence device and the node that it powers off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fence {
     pub node: NodeName,
     pub device: Device,
 }
 
+/// A device that can power off a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
     pub way: Way,
-    /// How long one switching may take, with the proof of it.
+    /// The timeout for one power operation, including its verification.
     pub deadline: Duration,
-    /// `every=`: the pause between two status requests.
+    /// `every=`: the interval between status requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<Duration>,
 }
 
+/// The mechanism that controls a fence device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Way {
     Http(Box<Http>),
-    /// An agent of fence-agents, by its name or its whole path.
+    /// An agent from fence-agents, given by name or absolute path.
     Agent {
         program: String,
         options: Vec<(String, Value)>,
@@ -44,16 +45,17 @@ pub enum Way {
     },
 }
 
+/// The requests and credentials of an HTTP fence device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Http {
     pub off: Switch,
     pub on: Option<Switch>,
-    /// Where the state is read.
+    /// The URL that returns the power state.
     pub is: Value,
-    /// What stands in the answer when the machine is off, and when it is on.
+    /// The text in the status response when the node is off. `expect_on` is the text when it is on.
     pub expect: String,
     pub expect_on: Option<String>,
-    /// Of `off` and `on`.
+    /// The HTTP method of the `off` and `on` requests.
     pub method: Option<String>,
     pub headers: Vec<Value>,
     pub token: Option<Value>,
@@ -61,39 +63,41 @@ pub struct Http {
     pub trust: Trust,
 }
 
-/// A request that switches.
+/// An HTTP request that powers a node off or on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Switch {
     pub url: Value,
     pub body: Option<Value>,
 }
 
-/// Which certificate is believed.
+/// The way to verify the device's TLS certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trust {
     System,
-    /// Those that the authority in this file has signed.
+    /// Trust certificates signed by the CA in this file.
     Authority(PathBuf),
-    /// Any with this key: `sha256//BASE64`.
+    /// Trust any certificate with this public key: `sha256//BASE64`.
     Pin(String),
     Any,
 }
 
-/// What may be a secret.
+/// An option value that may be a secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Value {
     Text(String),
-    /// It is read each time it is used.
+    /// A file that contains the value. It is read on every use.
     File(PathBuf),
 }
 
 impl Value {
+    /// Returns the value if it is inline.
     pub fn text(&self) -> Option<&str> {
         if let Value::Text(text) = self { Some(text) } else { None }
     }
 
+    /// Returns the path if the value is stored in a file.
     pub fn file(&self) -> Option<&Path> {
         if let Value::File(path) = self { Some(path) } else { None }
     }
@@ -107,7 +111,7 @@ impl fmt::Debug for Value {
 }
 
 impl Device {
-    /// The places where its program may lie, best first.
+    /// Returns the candidate paths of the device's program, in search order.
     pub fn places(&self) -> Vec<PathBuf> {
         let name = match &self.way {
             Way::Http(_) => "curl",
@@ -118,17 +122,17 @@ impl Device {
         PROGRAMS.iter().map(|directory| Path::new(directory).join(name)).collect()
     }
 
-    /// What to say where it lies in none of them.
+    /// Returns the message to show if the program is not installed.
     pub fn missing(&self) -> String {
         match &self.way {
             Way::Http(_) => "curl is not installed: install the package curl".to_owned(),
-            Way::Agent { program, .. } if program.starts_with('/') => format!("there is no {program}"),
+            Way::Agent { program, .. } if program.starts_with('/') => format!("fence agent {program} does not exist"),
             Way::Agent { program, .. } => format!("{program} is not installed: install the package fence-agents"),
             Way::Stonith { .. } => "stonith is not installed: install the package cluster-glue".to_owned(),
         }
     }
 
-    /// The name of its agent or plugin.
+    /// Returns the name of the agent or plugin, or `http`.
     pub fn kind(&self) -> &str {
         match &self.way {
             Way::Http(_) => "http",
@@ -137,12 +141,13 @@ impl Device {
         }
     }
 
-    /// It is made for trials: it says yes, and switches nothing.
+    /// Returns whether this is a test agent, which reports success without doing anything.
     pub fn pretends(&self) -> bool {
         matches!(self.kind(), "null" | "fence_dummy")
     }
 
-    /// All that decides which machine it switches, so a new password leaves it the same. The text may hold secrets.
+    /// Returns the options that select the machine to fence, so the result survives a password change. It may still
+    /// contain secrets.
     pub fn identity(&self) -> String {
         let text = |value: &Value| value.text().map_or_else(|| format!("{value:?}"), str::to_owned);
         let parts: Vec<String> = match &self.way {
@@ -156,7 +161,7 @@ impl Device {
         format!("{}\n{}", self.kind(), parts.join("\n"))
     }
 
-    /// The files with its secrets.
+    /// Returns the files that the device's option values are read from.
     pub fn files(&self) -> Vec<&Path> {
         let values: Vec<&Value> = match &self.way {
             Way::Http(http) => {
@@ -173,21 +178,20 @@ impl Device {
         files
     }
 
-    /// The value of an agent's option that has one of these names, where ha.cf itself gives it.
+    /// Returns the last agent option with one of these names, unless its value is in a file.
     pub(crate) fn option(&self, names: &[&str]) -> Option<&str> {
         let Way::Agent { options, .. } = &self.way else { return None };
         options.iter().rfind(|(name, _)| names.contains(&name.as_str()))?.1.text()
     }
 }
 
-/// Is the value of an option of this name nobody's business?
+/// Returns whether an option's name suggests that its value is a secret.
 pub fn is_secret(name: &str) -> bool {
     let elsewhere = name.ends_with("script") || name.ends_with("file");
     !elsewhere && ["pass", "secret", "token", "key", "credential", "community", "_kg"].iter().any(|w| name.contains(w))
 }
 
 impl fmt::Display for Device {
-    /// For people, without its secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.way, self.option(&["ip", "ipaddr"])) {
             (Way::Http(http), _) => match http.off.url.text().and_then(Hook::parse) {

@@ -1,20 +1,19 @@
-//! Keeps the secrets of fence lines out of every diagnostic of any reader, also where the line is misspelt.
-//! Not here: other secrets.
+//! Masks the secrets of fence lines in all diagnostics, even if the line's keyword is misspelt.
 
 use crate::diagnostic::{Diagnostic, FileKind};
 use crate::suggest::nearest;
 use crate::words::{Word, ha_cf_separator, words};
 
 const HIDDEN: &str = "***";
-/// Their sentences repeat nothing of the line but its first word.
+/// Diagnostic codes whose messages quote at most the first word of the line.
 const DISCREET: [&str; 4] = ["unprintable", "extension-not-alone", "comment-tail", super::CODE];
 
-/// Has this text of ha.cf a line about a device?
+/// Returns whether this ha.cf text appears to define a fence device.
 pub fn has_lines(text: &str) -> bool {
     text.lines().any(|line| shown(line).is_some())
 }
 
-/// How many bytes of the line may be shown, if it seems to be about a device: its word, a node and a kind.
+/// If the line looks like a fence line, returns the length of the prefix that is safe to show: keyword, node and type.
 pub(crate) fn shown(line: &str) -> Option<usize> {
     let all =
         words(line.as_bytes(), 0, |byte| ha_cf_separator(byte) || matches!(byte, b'#' | b'@' | b'?' | b'"' | b'\''));
@@ -30,7 +29,7 @@ pub(crate) fn shown(line: &str) -> Option<usize> {
     Some(harmless.last().unwrap_or(&all[at]).span.end)
 }
 
-/// Doing it again changes nothing.
+/// Masks every diagnostic that points at a fence line. Idempotent.
 pub(crate) fn hide(found: &mut [Diagnostic]) {
     for diagnostic in found.iter_mut().filter(|diagnostic| diagnostic.file == FileKind::HaCf) {
         let Some(place) = &mut diagnostic.place else { continue };
@@ -46,7 +45,8 @@ pub(crate) fn hide(found: &mut [Diagnostic]) {
         if place.marked.end > end {
             place.marked = place.marked.start.min(end + 1)..place.text.len();
             if !DISCREET.contains(&diagnostic.code) {
-                "this line is not understood".clone_into(&mut diagnostic.message);
+                "cannot parse this line (details are hidden because it may contain a password)"
+                    .clone_into(&mut diagnostic.message);
                 (diagnostic.label, diagnostic.notes, diagnostic.fix) = Default::default();
             }
         }

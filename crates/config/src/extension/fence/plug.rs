@@ -1,10 +1,10 @@
-//! Whether two devices are one plug or board, as far as their lines show it.
-//! Not here: the warning (fencing.rs), the proof by switching (systole, ctl/fence.rs).
+//! Detects fence devices that control the same outlet or BMC, as far as the configuration shows.
 
 use super::device::{Device, Http, Value, Way, is_secret};
 use std::collections::BTreeMap;
 
-/// Beginnings of the agents and plugins for a board inside one machine. Other agents may take the node's name if their line names no plug.
+/// Name prefixes of agents and plugins for a BMC, which controls a single machine. Other agents may select the machine
+/// by node name if no outlet is given.
 const BOARDS: [&str; 11] = [
     "fence_ipmilan",
     "fence_redfish",
@@ -18,16 +18,17 @@ const BOARDS: [&str; 11] = [
     "external/drac5",
     "external/ibmrsa",
 ];
-/// Parts of the names of options that do not select a machine.
+/// Options whose names contain one of these do not select a machine.
 const INCIDENTAL: [&str; 8] = ["username", "login", "delay", "timeout", "wait", "ssl", "lanplus", "verbose"];
 
 impl Device {
-    /// Is it the management board of the node, which loses its power together with that?
+    /// Returns whether the device is the node's BMC, which loses power together with the node.
     pub fn is_board(&self) -> bool {
         BOARDS.iter().any(|board| self.kind().starts_with(board))
     }
 
-    /// Do both switch the same machine, or report its power? An address in a file may differ between the nodes, so it proves nothing.
+    /// Returns whether both devices control or query the same machine. Values in files may differ between nodes, so
+    /// they never match.
     pub fn is_same_plug(&self, other: &Device) -> bool {
         match (&self.way, &other.way) {
             (Way::Http(one), Way::Http(other)) => is_same_request(one, other),
@@ -35,7 +36,7 @@ impl Device {
         }
     }
 
-    /// The options that select the machine, under their current names.
+    /// Returns the options that select the machine, with deprecated names normalised.
     fn agent_target(&self) -> Option<BTreeMap<&str, &str>> {
         let Way::Agent { options, .. } = &self.way else { return None };
         let mut target = BTreeMap::new();

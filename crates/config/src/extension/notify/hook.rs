@@ -1,13 +1,12 @@
-//! A web hook: its address, and the format that the service behind it reads.
-//! Not here: the formats themselves (systole, hands/notices/payload.rs).
+//! Webhook URLs, and detection of the payload format that each service expects.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What a web hook is sent.
+/// The payload format of a webhook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HookFormat {
-    /// The whole notice, for programs.
+    /// The complete notification as generic JSON.
     Json,
     Slack,
     Mattermost,
@@ -20,7 +19,7 @@ pub enum HookFormat {
 }
 
 impl HookFormat {
-    /// Each with the word that chooses it: `ntfy=https://...`.
+    /// All formats, with the prefix that selects each one: `ntfy=https://...`.
     pub const ALL: [(&str, HookFormat); 9] = [
         ("slack", HookFormat::Slack),
         ("mattermost", HookFormat::Mattermost),
@@ -39,19 +38,19 @@ impl HookFormat {
     }
 }
 
-/// Path and query are secrets: anybody who knows them can write there.
+/// A webhook. Its path and query are secret, because anyone who knows them can post messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
     pub format: HookFormat,
     /// Scheme, user, host and port.
     pub server: String,
     pub path: String,
-    /// The `name=value` pairs behind the question mark, as they were written.
+    /// The `name=value` pairs of the query string, as written.
     pub query: Vec<String>,
 }
 
 impl Hook {
-    /// The format is the one that the address shows. `None` for anything but an address of HTTP.
+    /// Parses an HTTP or HTTPS URL, and infers the payload format from it.
     pub fn parse(url: &str) -> Option<Hook> {
         let (scheme, rest) = url.split('#').next()?.split_once("://")?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -64,18 +63,18 @@ impl Hook {
         (plain && known && !authority.is_empty()).then(|| Hook { format: hook.guess(), ..hook })
     }
 
-    /// The whole address, with its secrets.
+    /// Returns the full URL, including its secrets.
     pub fn url(&self) -> String {
         let mark = if self.query.is_empty() { "" } else { "?" };
         format!("{}{}{mark}{}", self.server, self.path, self.query.join("&"))
     }
 
-    /// Does the query set this parameter?
+    /// Returns whether the query has a non-empty value for this parameter.
     pub fn has(&self, name: &str) -> bool {
         self.query.iter().filter_map(|pair| pair.split_once('=')).any(|(key, value)| key == name && !value.is_empty())
     }
 
-    /// The form of a whole address, where the service is sure to refuse this one.
+    /// Returns the expected URL pattern if the service is certain to reject this URL.
     pub(super) fn incomplete(&self) -> Option<&'static str> {
         let path = self.path.trim_end_matches('/').to_ascii_lowercase();
         match self.format {
@@ -114,7 +113,7 @@ impl Hook {
 }
 
 impl fmt::Display for Hook {
-    /// Without its secrets.
+    /// Shows only the scheme, host and port, which are not secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.server.split(':').next().unwrap_or_default(), self.host_and_port())
     }

@@ -1,5 +1,4 @@
-//! `#@ witness etcd:https://A:2379,B:2379,C:2379/PREFIX [cacert=/FILE] [cert=/FILE key=/FILE]`.
-//! Not here: the requests (systole, hands/folder/etcd.rs).
+//! Parses `#@ witness etcd:https://A:2379,B:2379,C:2379/PREFIX [cacert=/FILE] [cert=/FILE key=/FILE]`.
 
 use super::{host_and_port, path};
 use crate::words::Word;
@@ -8,9 +7,9 @@ use std::fmt;
 use std::path::PathBuf;
 
 const PORT: u16 = 2379;
-/// All members are tried within the timeout of one request.
+/// The member list is limited, because all members must be tried within one request timeout.
 const MEMBERS_MAX: usize = 7;
-const FORM: &str = "write etcd:https://HOST,HOST,HOST/PREFIX, without blanks; a host may have a port";
+const FORM: &str = "expected etcd:https://HOST,HOST,HOST/PREFIX, without spaces; each host may have a port";
 
 /// An etcd cluster as the witness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,16 +18,16 @@ pub struct Etcd {
     pub scheme: String,
     /// `HOST:PORT` of each member.
     pub members: Vec<String>,
-    /// The keys begin with this, between two slashes.
+    /// The key prefix, without its leading and trailing slash.
     pub prefix: String,
-    /// The authority that has signed the certificates of the members, unless the system knows it.
+    /// The CA certificate of the members. Defaults to the system's trust store.
     pub cacert: Option<PathBuf>,
     /// The client certificate and its key.
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
 }
 
-/// The rest of a word that begins with `etcd:`.
+/// Strips the `etcd:` prefix, or returns `None` if it is absent.
 pub(super) fn place(word: &str) -> Option<&str> {
     word.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("etcd")).map(|(_, place)| place)
 }
@@ -42,15 +41,15 @@ impl Etcd {
         for member in place.split(',') {
             members.push(match member.split_once("://") {
                 Some((own, member)) if own.eq_ignore_ascii_case(&scheme) => member,
-                Some(_) => return Err("all members must use the same scheme"),
+                Some(_) => return Err("all etcd members must use the same URL scheme"),
                 None => member,
             });
         }
         if members.iter().any(|member| member.contains('@')) {
-            return Err("its password does not belong into ha.cf: `systole witness setup` asks for it");
+            return Err("do not put the etcd password in ha.cf: `systole witness setup` prompts for it");
         }
         if members.len() > MEMBERS_MAX {
-            return Err("name at most seven members");
+            return Err("at most seven etcd members can be listed");
         }
         let (last, prefix) = members.pop().and_then(|last| last.split_once('/')).ok_or(FORM)?;
         let members = members.into_iter().chain([last]).map(member).collect::<Result<_, _>>()?;
@@ -63,7 +62,7 @@ impl Etcd {
             Some(("cacert", file)) => (&mut self.cacert, file),
             Some(("cert", file)) => (&mut self.cert, file),
             Some(("key", file)) => (&mut self.key, file),
-            _ => return Err("only `cacert=/FILE`, `cert=/FILE` and `key=/FILE` may follow"),
+            _ => return Err("the only options of an etcd witness are `cacert=/FILE`, `cert=/FILE` and `key=/FILE`"),
         };
         if !file.starts_with('/') {
             return Err("the path must begin with `/`");
@@ -73,10 +72,10 @@ impl Etcd {
 
     pub(super) fn checked(self) -> Result<Etcd, &'static str> {
         if self.cert.is_some() != self.key.is_some() {
-            return Err("`cert=` and `key=` belong together");
+            return Err("`cert=` and `key=` must be used together");
         }
         if self.scheme == "http" && (self.cacert.is_some() || self.cert.is_some()) {
-            return Err("certificates need https");
+            return Err("certificate options require an https URL");
         }
         Ok(self)
     }
@@ -89,7 +88,7 @@ fn member(text: &str) -> Result<String, &'static str> {
 }
 
 impl fmt::Display for Etcd {
-    /// Without the files, whose paths may differ between the nodes.
+    /// Omits the certificate paths, which may differ between nodes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "etcd:{}://{}/{}", self.scheme, self.members.join(","), self.prefix)
     }
@@ -101,14 +100,14 @@ fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
     for (place, expected) in [
         ("https://A:2379,b:12379,10.0.0.3/ha", "etcd:https://a:2379,b:12379,10.0.0.3:2379/ha"),
         ("HTTP://a,http://[fd00::9]:2379/systole/shop/", "etcd:http://a:2379,[fd00::9]:2379/systole/shop"),
-        ("a,b/ha", "write etcd:"),
-        ("https://a,b", "write etcd:"),
-        ("https://a,", "write etcd:"),
-        ("https://a,,b/ha", "this is neither"),
-        ("https://a/ha,b/ha", "this is neither"),
-        ("https://a,http://b/ha", "all members"),
-        ("https://root:secret@a/ha", "its password"),
-        ("https://a,b,c,d,e,f,g,h/ha", "name at most"),
+        ("a,b/ha", "expected etcd:"),
+        ("https://a,b", "expected etcd:"),
+        ("https://a,", "expected etcd:"),
+        ("https://a,,b/ha", "invalid host name"),
+        ("https://a/ha,b/ha", "invalid host name"),
+        ("https://a,http://b/ha", "all etcd members"),
+        ("https://root:secret@a/ha", "do not put the etcd password"),
+        ("https://a,b,c,d,e,f,g,h/ha", "at most seven"),
     ] {
         let read =
             Etcd::parse(place).map_or_else(|why| why.chars().take(expected.len()).collect(), |it| it.to_string());

@@ -1,12 +1,11 @@
-//! The machines that a witness runs on, and whether it fails together with a node.
-//! Not here: resolving their names (systole, hands/witness_host.rs).
+//! Detects a witness that runs on a cluster node, and so would fail together with it.
 
 use super::{Folder, Witness, host_and_port};
 use std::net::IpAddr;
 use systole_core::NodeName;
 
 impl Witness {
-    /// The name or address of each of its servers. The line of a mounted directory names none.
+    /// Returns the name or address of each witness server. The server of a mounted directory is unknown.
     pub fn hosts(&self) -> Vec<String> {
         let servers: Vec<&str> = match self {
             Witness::Machine { host, .. } => vec![host],
@@ -18,12 +17,12 @@ impl Witness {
         servers.into_iter().filter_map(|server| Some(host_and_port(server).ok()?.0)).collect()
     }
 
-    /// Would the loss of `node` leave no majority of its servers?
+    /// Returns whether the witness loses the majority of its servers when `node` fails.
     pub fn fails_with(&self, node: &NodeName, addresses: &[IpAddr], resolve: impl Fn(&str) -> Vec<IpAddr>) -> bool {
         Witness::lacks_majority(&self.servers_on(node, addresses, resolve))
     }
 
-    /// Is no majority left? `lost` has an entry for each server.
+    /// Returns whether at least half of the servers are lost. `lost` has one entry per server.
     pub fn lacks_majority(lost: &[bool]) -> bool {
         !lost.is_empty() && 2 * lost.iter().filter(|is_lost| **is_lost).count() >= lost.len()
     }
@@ -43,13 +42,13 @@ impl Witness {
         self.hosts().iter().map(is_on_node).collect()
     }
 
-    /// The cause and the fix, where [`Witness::fails_with`] holds.
+    /// Returns the warning text for a witness for which [`Witness::fails_with`] is true.
     pub fn explain_host(&self, node: &NodeName) -> String {
         let fix = match self {
             Witness::Folder(Folder::Etcd(_)) => {
-                "name all members of etcd, and run fewer than half of them on each node"
+                "list all etcd members, and run fewer than half of them on any one node"
             }
-            _ => "move it to a third machine",
+            _ => "move the witness to a third host",
         };
         format!("the witness runs on node {node}, so no failover is possible when {node} fails: {fix}")
     }

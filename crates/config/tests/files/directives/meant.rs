@@ -1,9 +1,8 @@
-//! Lines that mean the same however they were saved, and whatever address the machine has at the moment.
-//! Not here: single directives (directives.rs).
+//! Tests for lost line breaks, and for diagnostics that depend on the state of the host.
 
 use super::*;
 
-/// A copy from a web page has no line ends, and `echo >>` writes behind a last line that has none.
+/// Line breaks get lost in text copied from a web page, or appended with `echo >>` to a file without a final newline.
 #[test]
 fn directives_in_one_line_are_read_as_if_each_had_its_own() {
     let good = "keepalive 2\ndeadtime 10\nbcast eth0\nauto_failback on\nnode nico.test.local dracofeu";
@@ -23,14 +22,14 @@ fn directives_in_one_line_are_read_as_if_each_had_its_own() {
         let fixed = systole_config::fix(&with_ha_cf(&text), &nico()).sources;
         assert_eq!(read(&fixed, &nico()).diagnostics, [], "{text}");
     }
-    // Names may be words that are directives, too.
+    // A node may have the same name as a directive.
     for names in ["node nico.test.local cluster ping", "node debug nico.test.local", "node nico.test.local mynode"] {
         let reading = read(&with_ha_cf(&format!("{names}\nbcast eth0\nauto_failback on\n")), &nico());
         assert_eq!(reading.diagnostics.iter().filter(|d| d.code == "line-end-missing").count(), 0, "{names}");
     }
 }
 
-/// While it runs the service, a machine has the address of it. Its files mean the same as before.
+/// The configuration must parse identically whether or not the node currently has the service address.
 #[test]
 fn an_address_that_moves_is_none_of_this_machine() {
     let text = "bcast eth0\nauto_failback on\nnode nico.test.local dracofeu\nucast eth0 192.168.1.236\n";

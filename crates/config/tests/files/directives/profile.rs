@@ -1,5 +1,4 @@
-//! `#@ profile`, and what the times of a file ask of links and machines.
-//! Not here: the times one by one (directives.rs).
+//! Tests for `#@ profile`, and for the requirements that timeouts place on links and hosts.
 
 use super::*;
 use crate::common::{GOOD_AUTHKEYS, sources};
@@ -23,7 +22,7 @@ fn a_profile_gives_the_times_that_no_line_gives() {
         let times = [timing.keepalive(), timing.warntime(), timing.deadtime(), timing.initdead()].map(ms);
         assert_eq!(times, expected, "{word}");
     }
-    // What does not fit to a deadtime of its own follows from that: otherwise such a line would need two more.
+    // Values that conflict with an explicit deadtime are derived from it, so the user need not set them too.
     for (lines, expected) in [
         ("default\ndeadtime 5", [200, 1000, 5000, 30_000]),
         ("default\ndeadtime 40", [200, 20_000, 40_000, 40_000]),
@@ -32,7 +31,7 @@ fn a_profile_gives_the_times_that_no_line_gives() {
         let own = configuration(&format!("#@ profile {lines}\n{without}")).core.timing;
         assert_eq!([own.keepalive(), own.warntime(), own.deadtime(), own.initdead()].map(ms), expected, "{lines}");
     }
-    // A line of its own goes before it, and `check` says so.
+    // An explicit directive overrides the profile, and `check` notes this.
     let text = format!("#@ profile default\nkeepalive 400ms\n{without}");
     assert_eq!(ms(configuration(&text).core.timing.keepalive()), 400);
     let told: Vec<_> = read(&with_ha_cf(&text), &nico()).diagnostics.iter().map(brief).collect();
@@ -45,7 +44,7 @@ fn the_fast_profile_is_refused_on_one_link_and_without_real_time() {
     for (lines, expected) in [
         ("profile fast\nbcast eth0", &[one_link][..]),
         ("profile fast\nbcast eth0\nbaud 460800\nserial /dev/ttyS0", &[]),
-        // At the usual speed a serial line brings six beats a second.
+        // At the default baud rate, a serial link carries six heartbeats per second.
         ("profile fast\nbcast eth0\nserial /dev/ttyS0", &[one_link, "warning line-too-slow ha.cf:3:8"]),
         ("profile default\nbcast eth0\nbaud 9600\nserial /dev/ttyS0", &[]),
         (

@@ -1,11 +1,11 @@
-//! The daemon's preflight check, as warnings of `systole check`.
-//! Not here: the check itself (hands/executor/preflight.rs).
+//! Runs the daemon's preflight check, and reports its problems as warnings of `systole check`.
 
 use crate::hands::executor::preflight;
 use crate::text::clean;
 use systole_config::{Configuration, Diagnostic, FileKind, Severity};
 
-/// Only root gets any: for other users, a service's configuration test fails on its private keys and log files.
+/// Runs the check only as root. For other users, a service's configuration test fails on its private keys and log
+/// files.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok();
     let Some(runtime) = runtime.filter(|_| rustix::process::geteuid().is_root()) else { return Vec::new() };

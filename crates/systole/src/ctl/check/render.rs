@@ -1,15 +1,14 @@
-//! One finding as text, with the line it is about and a mark under it.
-//! Not here: which findings there are (systole-config), and where the text goes.
+//! Renders a diagnostic as text, with its source line highlighted.
 
 use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 use systole_config::{Diagnostic, Severity};
 
-/// One finding as text, without colours.
+/// Renders a diagnostic without colours.
 pub fn render(diagnostic: &Diagnostic) -> String {
     rendered(diagnostic, &Renderer::plain())
 }
 
-/// The same as this renderer has it.
+/// Renders a diagnostic in the style of `renderer`.
 pub fn rendered(diagnostic: &Diagnostic, renderer: &Renderer) -> String {
     let level = match diagnostic.severity {
         Severity::Error => Level::ERROR,

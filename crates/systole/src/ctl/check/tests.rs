@@ -1,4 +1,4 @@
-//! The command on real directories: output, exit status, what it writes.
+//! Tests `systole check` on real directories: output, exit status and written files.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use std::fs;
@@ -37,10 +37,10 @@ fn check(root: &Path, fix: bool) -> ExitCode {
     run(&CheckArgs { fix, format: Format::Human }, &paths(root))
 }
 
-/// Both forms of the output.
+/// Returns the text output and the JSON output.
 fn output(root: &Path) -> (String, String) {
     let (sources, around) = surroundings::gather(&paths(root));
-    let outcome = Outcome { reading: read(&sources, &around), mended: None, failed: None };
+    let outcome = Outcome { reading: read(&sources, &around), applied: None, failed: None };
     (outcome.human(&sources, &around, &Renderer::plain()), outcome.json(&around))
 }
 
@@ -56,7 +56,7 @@ fn faults_are_shown_with_their_line_and_the_mended_files() {
     assert!(human.contains(":1: alpha IPaddr2::192.0.2.9/24/lo MailTo::root\n"), "{human}");
     let last: serde_json::Value = serde_json::from_str(json.lines().last().unwrap()).unwrap();
     assert_eq!(last["summary"]["errors"], 5);
-    // What is said of the machine, such as an old heartbeat that is enabled on it, may stand before.
+    // Warnings about the test host, such as an enabled heartbeat service, may come first.
     let first = json.lines().find(|line| line.contains("comment-tail")).unwrap();
     let first: serde_json::Value = serde_json::from_str(first).unwrap();
     assert_eq!(
@@ -97,9 +97,9 @@ fn what_was_understood_is_told() {
     );
     let (human, _) = output(root.path());
     for part in [
-        "node    alpha  (this machine",
+        "node    alpha  (this node",
         "unicast on lo to 192.0.2.7, port 694",
-        "(web), at home on alpha",
+        "(web), home node alpha",
         "Apache, built in",
     ] {
         assert!(human.contains(part), "{part} is missing in\n{human}");
@@ -112,5 +112,27 @@ fn missing_files_are_named_each() {
     let (human, _) = output(root.path());
     for name in ["ha.cf", "haresources", "authkeys"] {
         assert!(human.contains(&format!("{}/{name} is missing", root.path().display())), "{human}");
+    }
+}
+
+#[test]
+fn a_program_that_cannot_run_here_gets_a_warning() {
+    for (rest, expected) in [
+        ("\n#@ apache: check=cmd=/no/such/file", Some("health check /no/such/file of group 192.0.2.9 does not exist")),
+        ("\n#@ apache: check=cmd=/etc/passwd", Some("is not an executable file")),
+        ("\n#@ follow=cmd=/no/such/file", Some("`follow=` program /no/such/file")),
+        ("\n#@ apache: check=cmd=/bin/sh", None),
+        ("\n#@ nodes=beta\n#@ apache: check=cmd=/no/such/file", None),
+        ("Filesystem::/dev/sdb::/no::ext4\n#@ apache: check=cmd=/no/such/file", None),
+    ] {
+        let haresources = format!("beta 192.0.2.9/24/lo apache {rest}\n");
+        let root = directory("node alpha beta\nucast lo 192.0.2.7\n", &haresources, "auth 1\n1 crc\n", 0o600);
+        let (sources, mut around) = surroundings::gather(&paths(root.path()));
+        around.catalogue.ocf.insert(("heartbeat".into(), "Filesystem".into()));
+        let found = programs::findings(&read(&sources, &around).configuration.unwrap());
+        assert_eq!(found.len(), usize::from(expected.is_some()), "{rest}: {found:?}");
+        for (warning, text) in found.iter().zip(expected) {
+            assert!(warning.severity == Severity::Warning && warning.message.contains(text), "{warning:?}");
+        }
     }
 }

@@ -1,5 +1,4 @@
-//! The network interfaces of this machine, and on which of them another machine can hear a broadcast.
-//! Not here: which of them is proposed (systole-config).
+//! Lists the network interfaces, and determines which of them can reach other hosts.
 
 use super::entries;
 use std::fs;
@@ -8,12 +7,12 @@ use std::path::{Path, PathBuf};
 use systole_config::InterfaceFact;
 use systole_sys::netlink::Netlink;
 
-/// What the kernel tells of each interface, beside netlink: which hardware and which other interfaces are beneath it.
+/// The sysfs directory that shows the hardware and lower interfaces behind each interface.
 const CLASS: &str = "/sys/class/net";
-/// `IFF_LOOPBACK` and `IFF_NOARP`: nobody is asked for there, as on `lo`, `dummy0` and `ifb0`.
+/// `IFF_LOOPBACK | IFF_NOARP`: interfaces without neighbours, such as `lo`, `dummy0` and `ifb0`.
 const MUTE: u32 = 0x8 | 0x80;
 
-/// All of them, in the kernel's order.
+/// Lists all interfaces, in the kernel's order.
 pub fn found() -> io::Result<Vec<InterfaceFact>> {
     let mut kernel = Netlink::open()?;
     let addresses = kernel.addresses()?;
@@ -26,7 +25,8 @@ pub fn found() -> io::Result<Vec<InterfaceFact>> {
     Ok(kernel.interfaces()?.into_iter().map(fact).collect())
 }
 
-/// Can another machine be on it? Where /sys is absent, or of another network namespace, its carrier tells.
+/// Returns whether the interface can reach other hosts. Falls back to `carrier` if /sys is missing or belongs to
+/// another network namespace.
 fn has_others(interface: &Path, carrier: bool) -> bool {
     if interface.exists() { !is_mute(interface) && !is_port(interface) && leads_out(interface) } else { carrier }
 }
@@ -36,24 +36,25 @@ fn is_mute(interface: &Path) -> bool {
     u32::from_str_radix(flags.trim().trim_start_matches("0x"), 16).is_ok_and(|flags| flags & MUTE != 0)
 }
 
-/// What a port of a bridge or a bond hears goes to its master. One of a routing domain (VRF), which is mute, keeps it.
+/// Returns whether the interface is a bridge or bond port, whose traffic goes to its master. A VRF member keeps its
+/// traffic; a VRF master is recognised by `IFF_NOARP`.
 fn is_port(interface: &Path) -> bool {
     let master = interface.join("master");
     master.exists() && !is_mute(&master)
 }
 
-/// Is there a cable at the end of it, or at least another end that is up?
+/// Returns whether the interface is backed by hardware, or is a virtual link with carrier.
 fn leads_out(interface: &Path) -> bool {
     if interface.join("device").exists() {
         return true;
     }
     let (beneath, is_bridge) = (beneath(interface), interface.join("bridge").exists());
     if beneath.is_empty() {
-        // A container's side of a pair, or a tunnel.
+        // A container's end of a veth pair, or a tunnel.
         let carrier = fs::read_to_string(interface.join("carrier")).unwrap_or_default();
         return !is_bridge && carrier.trim() == "1";
     }
-    // Guests of this machine hang on a bridge by interfaces that have nothing beneath them.
+    // Local VMs and containers attach to a bridge through ports with no hardware or lower interface.
     let is_guest = |port: &Path| !port.join("device").exists() && self::beneath(port).is_empty();
     beneath.iter().any(|port| !(is_bridge && is_guest(port)) && leads_out(port))
 }
@@ -77,7 +78,7 @@ mod tests {
             let mounted = Command::new("mount").args(["-t", "sysfs", "none"]).arg(sys.path()).status().unwrap();
             assert!(mounted.success());
             ip("link set lo up");
-            // Both ends of each pair are here; the other one stands for the rest of the world.
+            // Both ends of each veth pair are local; the `x` end represents the network.
             for pair in ["eth0", "port0", "guest0"] {
                 ip(&format!("link add {pair} type veth peer name {pair}x"));
                 ip(&format!("link set {pair} up"));
@@ -102,10 +103,10 @@ mod tests {
             ] {
                 assert_eq!(others(name), expected, "{name}");
             }
-            // /sys is that of another namespace here.
+            // From here on, `found` reads a /sys that belongs to another namespace.
             ip("link add apart0 type veth peer name apart0x");
             ip("link set apart0x up");
-            // As `dummy0` and `ifb0`, which not every kernel can make.
+            // Imitate `dummy0` and `ifb0`, which not every kernel supports.
             ip("link set apart0 up arp off");
             let seen = found().unwrap();
             let seen = |name: &str| seen.iter().find(|fact| fact.name == name).unwrap().has_others;
@@ -126,7 +127,7 @@ mod tests {
         fs::create_dir_all(at("red/device")).unwrap();
         fs::create_dir_all(at("red/master")).unwrap();
         fs::create_dir_all(at("ifb0")).unwrap();
-        // As the kernel flags a routing domain and an `ifb`, which not every kernel can make.
+        // Imitate the flags of a VRF and an `ifb` device, which not every kernel supports.
         fs::write(at("red/master/flags"), "0x481\n").unwrap();
         fs::write(at("ifb0/flags"), "0x82\n").unwrap();
         fs::write(at("ifb0/carrier"), "1\n").unwrap();

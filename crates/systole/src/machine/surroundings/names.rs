@@ -1,5 +1,4 @@
-//! Where the name of this machine is resolved. Told by the files that the C library reads; nobody
-//! is asked.
+//! Determines from the hosts and nsswitch.conf files how a name would be resolved, without a DNS query.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,19 +12,19 @@ fn code(line: &str) -> &str {
 pub fn in_hosts_file(etc: &Path) -> BTreeSet<String> {
     let bytes = fs::read(etc.join("hosts")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    // A block list has very many names for this address.
+    // Skip blocklist entries, which can be very numerous.
     let lines = text.lines().filter(|line| !line.starts_with("0.0.0.0"));
     lines.flat_map(|line| code(line).split_whitespace().skip(1)).map(str::to_ascii_lowercase).collect()
 }
 
-/// Is a name server the first that can tell the address of this name?
+/// Returns whether resolving this host's `name` reaches DNS before any local source knows it.
 pub fn needs_server(name: &str, etc: &Path) -> bool {
     let switch = fs::read_to_string(etc.join("nsswitch.conf")).unwrap_or_default();
     let sources = switch.lines().map(code).find_map(|line| Some(line.trim_start().strip_prefix("hosts:")?.to_owned()));
     for source in sources.as_deref().unwrap_or("files dns").split_whitespace() {
         match source {
             "files" if in_hosts_file(etc).contains(&name.to_ascii_lowercase()) => return false,
-            // Each of them knows the machine itself.
+            // Both modules always resolve the local host name.
             "myhostname" | "resolve" => return false,
             "dns" => return true,
             _ => {}

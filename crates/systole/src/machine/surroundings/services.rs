@@ -1,5 +1,5 @@
-//! Scripts, units and agents that are installed, and which of them the init system starts at boot.
-//! Told by files alone: links in `*.wants` and `rc?.d`.
+//! Lists the installed scripts, units and agents. Finds the services enabled at boot from the links in `*.wants` and
+//! `rc?.d`.
 
 mod empty;
 
@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use systole_config::Catalogue;
 
-/// Where unit files lie, those of the administrator first.
+/// The systemd unit directories, in order of precedence.
 pub const UNIT_DIRECTORIES: [&str; 5] = [
     "/etc/systemd/system",
     "/run/systemd/system",
@@ -19,7 +19,8 @@ pub const UNIT_DIRECTORIES: [&str; 5] = [
     "/lib/systemd/system",
 ];
 
-/// Everything that a resource word can name. `written`: the words of haresources, so that only those units are read.
+/// Lists everything that can be used as a resource. Only units mentioned in `written`, the text of haresources, are
+/// parsed.
 pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
     let ocf = entries(Path::new("/usr/lib/ocf/resource.d")).flat_map(|provider| {
         let name = name(&provider);
@@ -57,7 +58,7 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
     }
 }
 
-/// Beside the program, wherever that is installed.
+/// Returns the directory of Systole's own scripts, relative to the executable.
 fn shipped() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/systole/resource.d"))
 }
@@ -69,7 +70,7 @@ pub fn enabled(catalogue: &Catalogue) -> Vec<String> {
         found.extend(started_in(&Path::new("/etc").join(runlevel)));
     }
     if catalogue.systemd_runs {
-        // Where there is a unit, systemd does not look at the links of the init script.
+        // systemd ignores an init script's runlevel links if a unit has the same name.
         found.retain(|name| !catalogue.units.contains(&format!("{name}.service")));
         found.extend(wanted_in(Path::new("/etc/systemd/system")));
     }
@@ -85,7 +86,7 @@ fn started_in(runlevel: &Path) -> impl Iterator<Item = String> {
     })
 }
 
-/// What the targets want and require.
+/// Lists the units linked in `*.wants` and `*.requires` directories.
 fn wanted_in(directory: &Path) -> impl Iterator<Item = String> {
     let targets = entries(directory).filter(|path| path.extension().is_some_and(|e| e == "wants" || e == "requires"));
     targets.flat_map(|target| entries(&target).collect::<Vec<_>>()).map(|unit| {
@@ -100,7 +101,7 @@ fn scripts(directory: &Path) -> BTreeMap<String, PathBuf> {
     entries(directory).filter(executable).map(|path| (name(&path), path)).collect()
 }
 
-/// No address, and nothing built in.
+/// Returns whether the name could be a unit, rather than an address or a built-in resource.
 fn may_be_unit(name: &str) -> bool {
     let plain = name.starts_with(|c: char| c.is_ascii_alphabetic()) && !name.contains([':', '/']);
     plain && !["IPaddr", "IPaddr2", "IPv6addr", "MailTo", "apache"].contains(&name)
@@ -126,8 +127,8 @@ fn units<'a>(directories: impl IntoIterator<Item = &'a Path>) -> Units {
     Units { usable: all(Some(true)), masked: all(Some(false)) }
 }
 
-/// Of these names, those that a unit will have again once it is enabled (`Alias=`), with that unit. Only for names that are not there
-/// are all units read.
+/// Maps each of `names` to the disabled unit that declares it with `Alias=`. This reads every unit file, so it is used
+/// only for names that were not found otherwise.
 fn asleep<'a>(names: &BTreeSet<String>, directories: impl IntoIterator<Item = &'a Path>) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     if names.is_empty() {
@@ -144,7 +145,8 @@ fn asleep<'a>(names: &BTreeSet<String>, directories: impl IntoIterator<Item = &'
     found
 }
 
-/// Units that are links to one of another name, as `mysql.service` to `mariadb.service`. The first directory counts.
+/// Maps symbolic links to their units, such as `mysql.service` to `mariadb.service`. The first directory takes
+/// precedence.
 fn aliases<'a>(directories: impl IntoIterator<Item = &'a Path>) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     for path in directories.into_iter().flat_map(|d| entries(d).collect::<Vec<_>>()) {
@@ -194,7 +196,7 @@ mod tests {
         assert_eq!((usable, masked), (["apache2.service".to_owned()].into(), ["masked.service".to_owned()].into()));
     }
 
-    /// As Debian's redis-server: `systemctl disable`, which a service of the pair needs, takes the other name away.
+    /// Managed services must be disabled, and `systemctl disable` removes aliases, as for Debian's redis-server.
     #[test]
     fn a_name_that_comes_with_the_enabling_is_known_without_it() {
         let root = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Files of every kind, and this machine as it is.
+//! Tests for reading configuration files and gathering host facts.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 
@@ -17,7 +17,7 @@ fn each_kind_of_unreadable_file_is_told_apart() {
     assert_eq!(why(&at("absent")), Why::Absent);
     assert_eq!(why(&at("directory")), Why::Directory);
     assert_eq!(why(&at("long")), Why::TooLong);
-    assert_eq!(why(&at("pipe")), Why::Other("it is no regular file".into()));
+    assert_eq!(why(&at("pipe")), Why::Other("not a regular file".into()));
 }
 
 #[test]

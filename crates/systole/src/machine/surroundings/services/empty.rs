@@ -1,15 +1,15 @@
-//! Units that stay active without a process, told by their files.
-//! Not here: what runs (hands, agent/systemd).
+//! Detects systemd units that stay active without a process, from their unit files.
 
 use super::{UNIT_DIRECTORIES, entries, name};
 use std::path::{Path, PathBuf};
 
-/// Where programs write units at each boot, as Debian's PostgreSQL what its umbrella wants.
+/// The output directories of systemd generators. Debian's PostgreSQL, for example, links its instances there at boot.
 const GENERATED: [&str; 3] = ["/run/systemd/generator", "/run/systemd/generator.early", "/run/systemd/generator.late"];
-/// Units of these types do work.
+/// The unit types that can lead to a running process.
 const WORKERS: [&str; 5] = [".service", ".target", ".socket", ".timer", ".path"];
 
-/// A target, or a service with `RemainAfterExit=`, that wants nobody who would do its work, and has no process now.
+/// Returns whether the unit is a target or a `RemainAfterExit=` service that has no process and pulls in no unit that
+/// could have one.
 pub fn is(unit: &str, root: &Path) -> bool {
     let directories: Vec<PathBuf> =
         UNIT_DIRECTORIES.iter().chain(&GENERATED).map(|path| root.join(path.trim_start_matches('/'))).collect();
