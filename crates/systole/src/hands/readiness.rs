@@ -1,8 +1,8 @@
 //! The evidence that clients reach the services and that the standby is ready, for `status` and `drill`.
 //!
-//! The active node tells its peers which ports a group listens on. Each standby probes them and sends the results back, so both
-//! sides learn which ports count, and both show a failure.
-//! Not here: the judgement (systole-core, readiness), the packets (network/service_probe.rs).
+//! The active node sends its peers the ports on which a group listens. Each standby probes them and returns the
+//! results, so both sides show a failure. A port or address *counts* once it has answered a probe; only then is its
+//! failure reported. See network/service_probe.rs for the packets.
 
 mod address;
 mod ports;
@@ -16,7 +16,7 @@ use super::executor::{Executor, Runner};
 use super::task::{Locked, Task};
 use super::work::Report;
 use crate::bridge::Begin;
-use crate::protocol::{ProbeMessage, ProbedAddress};
+use crate::protocol::{FindingKind, ProbeMessage, ProbedAddress};
 use crate::time::ms;
 use address::ServiceAddress;
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ impl Groups for Executor {
     }
 }
 
-/// Clones share the evidence.
+/// A handle to the results of service probes and standby checks. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Readiness {
     me: NodeName,
@@ -62,13 +62,16 @@ struct Evidence {
 }
 
 impl Readiness {
+    /// Loads the proven targets from the state directory.
     pub fn open(begin: &Begin, peers: Others, reports: UnboundedSender<Report>) -> Readiness {
         let (me, file) = (begin.configuration.core.me.clone(), PortsFile::open(&begin.state_dir, reports.clone()));
+        let labels = systole_config::labels(&begin.configuration.groups);
         let mut addresses = BTreeMap::new();
         for group in &begin.configuration.groups {
+            let label = labels.get(&group.key).unwrap_or(&group.key);
             for spec in group.resources.iter().filter_map(Resource::address) {
-                let proven = file.proven(spec.ip, store::fingerprint(group));
-                addresses.insert(spec.ip, ServiceAddress::new(group, spec, proven));
+                let (proven, has_probed) = file.proven(spec.ip, store::fingerprint(group));
+                addresses.insert(spec.ip, ServiceAddress::new(group, label, spec, proven, has_probed));
             }
         }
         let evidence = Locked::new(Evidence { addresses, file, shown: BTreeMap::new(), standby: None });
@@ -86,6 +89,7 @@ impl Readiness {
         is_needed.then(|| Task::spawn(rounds::Rounds::new(self.clone(), configuration, runners, heart).run()))
     }
 
+    /// Handles a peer's probe messages.
     pub fn receive(&self, from: &NodeName, messages: Vec<ProbeMessage>) {
         for message in messages {
             if let Some(address) = self.evidence.lock().addresses.get_mut(&message.ip()) {
@@ -95,7 +99,7 @@ impl Readiness {
         self.publish();
     }
 
-    /// `systole cleanup` on this node. True if something has stopped counting.
+    /// Handles `systole cleanup` and forwards it to the peers. Returns whether a failing target was forgotten.
     pub fn clean_up(&self, group: Option<GroupId>) -> bool {
         let forgotten = self.forget_unreachable(group);
         if forgotten {
@@ -104,8 +108,8 @@ impl Readiness {
         forgotten
     }
 
-    /// The unreachable ports and addresses of a group, or of all, stop counting until they answer again. A cleanup of all groups
-    /// mostly has another purpose, so it does not hide that an address serves nothing.
+    /// Forgets the unreachable ports and addresses of one group, or of all, until they answer again. A cleanup of all
+    /// groups usually has another purpose, so it skips addresses that have no working port.
     pub fn forget_unreachable(&self, group: Option<GroupId>) -> bool {
         let mut forgotten = false;
         for address in self.evidence.lock().addresses.values_mut() {
@@ -116,6 +120,7 @@ impl Readiness {
         forgotten
     }
 
+    /// Returns the worst service probe and the standby check, for `status`.
     pub fn checks(&self) -> Vec<Check> {
         let evidence = self.evidence.lock();
         let all = evidence.addresses.values().filter_map(ServiceAddress::check);
@@ -124,6 +129,7 @@ impl Readiness {
         service.into_iter().chain(standby).collect()
     }
 
+    /// Returns the result for each probed address, for `drill`.
     pub fn probed(&self) -> Vec<ProbedAddress> {
         self.evidence.lock().addresses.values().filter_map(|address| address.outcome(&self.me)).collect()
     }
@@ -137,7 +143,7 @@ impl Readiness {
     fn publish(&self) {
         let Evidence { addresses, file, shown, .. } = &mut *self.evidence.lock();
         for (ip, address) in addresses.iter() {
-            let about = || format!("the service at {ip}");
+            let about = || FindingKind::ServiceProbe.of(ip);
             let report = match address.problem() {
                 Some(text) if shown.get(ip) != Some(&text) => {
                     shown.insert(*ip, text.clone());

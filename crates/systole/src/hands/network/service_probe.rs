@@ -1,5 +1,4 @@
-//! Probes one service address from the standby: its ports with SYN and reset, and by ARP or neighbour solicitation if none answers.
-//! Not here: when, and what follows (hands/readiness).
+//! Probes one service address from the standby: its ports by TCP SYN, and the address by ARP if no port answers.
 
 use super::kernel;
 use super::snapshot::{Segment, Snapshot};
@@ -18,10 +17,10 @@ use tokio::time::sleep;
 
 /// The pauses before answers are read. They wait in the socket, so a stall of this process loses none.
 const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(480)];
-/// The number of neighbours that are asked to find out which node is cut off.
+/// The number of neighbours that are probed to find out which node is cut off.
 const NEIGHBOURS: usize = 2;
 
-/// This node's place in the network of a service address.
+/// A probe of one service address, with the interface and source address to use.
 #[derive(Debug)]
 pub struct ServiceProbe {
     snapshot: Arc<Snapshot>,
@@ -30,17 +29,31 @@ pub struct ServiceProbe {
     services: Arc<BTreeSet<IpAddr>>,
 }
 
+/// The reason why this node cannot probe a service address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CannotProbe {
+    /// This node has no address of its own in the subnet. That is normal for an address that a provider routes.
+    NoOwnAddress,
+    /// The interface is missing or down, or the service address is on this node. Other checks report those.
+    Unavailable,
+}
+
 impl ServiceProbe {
-    /// `None` without a carrier or an own address in that network, as for an address that a provider routes.
-    pub fn of(spec: &AddressSpec, services: &Arc<BTreeSet<IpAddr>>) -> Option<ServiceProbe> {
-        let snapshot = kernel::recent().ok().filter(|snapshot| !snapshot.has_ip(spec.ip))?;
-        let segment = snapshot.segments(&[snapshot.place(spec).ok()?]).ok()?.pop()?;
-        let interface = Some(&segment.interface).filter(|interface| interface.up && interface.carrier)?;
-        let source =
-            snapshot.own(interface.index, |ip| services.contains(ip)).find(|own| own.network_contains(spec.ip))?.ip;
-        Some(ServiceProbe { snapshot, segment, source, services: Arc::clone(services) })
+    /// Finds the interface and the source address from which to probe `spec`.
+    pub fn of(spec: &AddressSpec, services: &Arc<BTreeSet<IpAddr>>) -> Result<ServiceProbe, CannotProbe> {
+        let snapshot = kernel::recent().map_err(|_| CannotProbe::Unavailable)?;
+        let segments = snapshot.place(spec).and_then(|place| snapshot.segments(&[place]));
+        let segment = segments.unwrap_or_default().pop().ok_or(CannotProbe::Unavailable)?;
+        let interface = &segment.interface;
+        if snapshot.has_ip(spec.ip) || !interface.up || !interface.carrier {
+            return Err(CannotProbe::Unavailable);
+        }
+        let own = snapshot.own(interface.index, |ip| services.contains(ip)).find(|own| own.network_contains(spec.ip));
+        let source = own.ok_or(CannotProbe::NoOwnAddress)?.ip;
+        Ok(ServiceProbe { snapshot, segment, source, services: Arc::clone(services) })
     }
 
+    /// Returns the name of the outgoing interface.
     pub fn interface(&self) -> &str {
         &self.segment.interface.name
     }
@@ -91,7 +104,8 @@ impl ServiceProbe {
         self.first_to_answer(&hosts.take(NEIGHBOURS).collect::<Vec<_>>()).await?
     }
 
-    /// The outer `None` means that no request was sent: failovers go first where ARP is rate limited.
+    /// Probes `hosts` by ARP and returns the first that replies. The outer `None` means that no request was sent, for
+    /// example because the rate limit reserves frames for failovers.
     async fn first_to_answer(&self, hosts: &[IpAddr]) -> Option<Option<IpAddr>> {
         let mut asker = Asker::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip)).ok()?;
         // Without the filter more frames are read, with the same result.

@@ -1,8 +1,7 @@
-//! The probe results for one service address, the messages that carry them between nodes, and the sentence for a failure.
-//! Not here: sockets and timers (rounds.rs).
+//! The probe results for one service address, their exchange between nodes, and the finding for a failure.
 
 use super::ports::PORTS_MAX;
-use crate::protocol::{Finding, ProbeMessage, ProbeOutcome, ProbedAddress};
+use crate::protocol::{Finding, FindingKey, ProbeMessage, ProbeOutcome, ProbedAddress};
 use crate::time::ms;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -14,33 +13,41 @@ use systole_core::readiness::{Check, Health};
 use systole_core::{GroupId, NodeName};
 use tokio::time::Instant;
 
+/// The result by which a standby reports that it has lost its own address in the service's subnet.
+const OWN_ADDRESS_LOST: (Target, Response) = (Target::Address, Response::Unsent);
+
+/// The state of the service probe for one service address.
 #[derive(Debug)]
 pub struct ServiceAddress {
     pub group: GroupId,
     key: String,
+    /// The name of the group in findings.
+    label: String,
     pub fingerprint: GroupId,
     pub spec: AddressSpec,
     pub proven: ProvenTargets,
+    /// Whether the address has ever answered a probe from this node. `proven` also includes the results of peers.
+    pub has_probed: bool,
     /// The time that the group's services have for their start.
     pub start_timeout: Duration,
     /// `None` while the group moves, is down or is in maintenance.
     pub run: Option<Run>,
     /// The last `Ports` message. It may arrive before this node's next round sees the move.
     request: Option<(NodeName, u64, BTreeSet<u16>)>,
-    /// Released versions neither probe nor name their ports.
+    /// Whether a peer has sent a probe message. Older versions neither probe nor list their ports.
     peer_takes_part: bool,
     /// The round of the next probe, or on the active node of the next message.
     pub due: u64,
 }
 
-/// An unbroken time of service on one node.
+/// A period in which the group runs on one node without interruption.
 #[derive(Debug)]
 pub struct Run {
     pub active: NodeName,
     pub length: Duration,
     id: u64,
     series: ProbeSeries,
-    /// On the active node those of its peers, and on a standby its own.
+    /// The results by standby. The active node has those of its peers, and a standby has its own.
     views: BTreeMap<NodeName, View>,
 }
 
@@ -53,13 +60,22 @@ struct View {
 }
 
 impl ServiceAddress {
-    pub fn new(group: &Group, spec: AddressSpec, proven: ProvenTargets) -> ServiceAddress {
+    /// Creates the state from what earlier incarnations have persisted.
+    pub fn new(
+        group: &Group,
+        label: &str,
+        spec: AddressSpec,
+        proven: ProvenTargets,
+        has_probed: bool,
+    ) -> ServiceAddress {
         ServiceAddress {
             group: group.id,
             key: group.key.clone(),
+            label: label.to_owned(),
             fingerprint: super::store::fingerprint(group),
             spec,
             proven,
+            has_probed,
             start_timeout: Duration::ZERO,
             run: None,
             request: None,
@@ -68,11 +84,12 @@ impl ServiceAddress {
         }
     }
 
+    /// Whether the address or any of its ports has answered a probe.
     pub fn counts(&self) -> bool {
         self.proven.targets().next().is_some()
     }
 
-    /// Takes the node that serves the group, and for how long it has. A move or a restart voids all results.
+    /// Updates the active node and the group's uptime there. A move or a restart discards all results.
     pub fn follow(&mut self, service: Option<(&NodeName, Duration)>) {
         match (&mut self.run, service) {
             (Some(run), Some((active, length))) if run.active == *active && run.length <= length => run.length = length,
@@ -91,6 +108,7 @@ impl ServiceAddress {
         }
     }
 
+    /// Returns the ports that have answered a probe.
     pub fn proven_ports(&self) -> impl Iterator<Item = u16> {
         self.proven.targets().filter_map(|target| match target {
             Target::Port(port) => Some(port),
@@ -98,7 +116,7 @@ impl ServiceAddress {
         })
     }
 
-    /// `listening` and the ports that count.
+    /// Returns the proven ports, followed by `listening`, up to the limit.
     fn ports_with(&self, listening: impl Iterator<Item = u16>) -> BTreeSet<u16> {
         let mut ports = BTreeSet::new();
         for port in self.proven_ports().chain(listening) {
@@ -115,10 +133,22 @@ impl ServiceAddress {
         Some(ProbeMessage::Ports { ip: self.spec.ip, run: self.run.as_ref()?.id, ports })
     }
 
+    /// Returns the proven ports and those that the active node lists.
     pub fn ports_to_probe(&self) -> BTreeSet<u16> {
         self.ports_with(self.request.iter().flat_map(|(_, _, ports)| ports).copied())
     }
 
+    /// Returns the responses to record while this node has no address of its own in the subnet. They are empty if it
+    /// has never been able to probe, which is a supported set-up.
+    pub fn responses_without_own_address(&self) -> Results {
+        if !self.has_probed {
+            return Results::new();
+        }
+        let ports = self.proven_ports().map(|port| (Target::Port(port), Response::Unsent));
+        std::iter::once(OWN_ADDRESS_LOST).chain(ports).collect()
+    }
+
+    /// Handles a peer's list of ports, or its results.
     pub fn receive(&mut self, from: &NodeName, message: ProbeMessage) {
         self.peer_takes_part = true;
         match message {
@@ -137,11 +167,15 @@ impl ServiceAddress {
         }
     }
 
-    /// Takes one probe of this node, or none if it cannot probe. Returns the message for the active node.
+    /// Records one probe by this node, unless `responses` is empty. Returns the message for the active node.
     pub fn record(&mut self, me: &NodeName, responses: &Results, neighbour: Option<IpAddr>) -> Option<ProbeMessage> {
-        let run = self.run.as_mut().filter(|_| !responses.is_empty())?;
+        if responses.is_empty() {
+            return None;
+        }
+        let run = self.run.as_mut()?;
         run.series.retain(|target| responses.iter().any(|(probed, _)| target == *probed || target == Target::Address));
         responses.iter().for_each(|(target, response)| run.series.record(*target, *response));
+        self.has_probed |= responses.contains(&(Target::Address, Response::Open));
         let results = run.series.results();
         self.proven.learn(&results, &run.active);
         run.views.insert(me.clone(), View { results: results.clone(), neighbour, at: Instant::now() });
@@ -155,7 +189,7 @@ impl ServiceAddress {
         self.run.as_ref().and_then(of_run).unwrap_or(0)
     }
 
-    /// A failure is about to be confirmed or refuted.
+    /// Whether probes have failed, but too few to confirm a failure.
     pub fn is_suspect(&self) -> bool {
         (1..MISSES).contains(&self.misses())
     }
@@ -174,9 +208,18 @@ impl ServiceAddress {
         self.proven_ports().any(|port| failures.iter().all(|(target, _)| *target != Target::Port(port)))
     }
 
+    /// Forgets the failing targets, and returns whether there were any.
     pub fn forget_unreachable(&mut self) -> bool {
         let failures = self.failures();
         failures.iter().for_each(|(target, _)| self.proven.forget(*target));
+        if let Some(run) = &mut self.run {
+            // The operator accepts that a standby has no address in the subnet.
+            run.views.retain(|_, view| !view.results.contains(&OWN_ADDRESS_LOST));
+            if run.series.results().contains(&OWN_ADDRESS_LOST) {
+                self.has_probed = false;
+                run.series = ProbeSeries::default();
+            }
+        }
         !failures.is_empty()
     }
 
@@ -186,14 +229,18 @@ impl ServiceAddress {
         self.views().flat_map(|(_, view)| self.proven.broken_by_move(&view.results, &run.active)).collect()
     }
 
+    /// Returns the worst result of any standby.
     pub fn check(&self) -> Option<Check> {
-        let judged = self.views().filter(|_| self.counts()).map(|(_, view)| (self.proven.health(&view.results), view));
+        if !self.counts() {
+            return None;
+        }
+        let judged = self.views().map(|(_, view)| (self.proven.health(&view.results), view));
         let (health, view) =
             judged.max_by_key(|(health, _)| (*health == Health::Failed, *health == Health::Unknown))?;
         Some(Check::of_service(health, self.problem(), Some(ms(view.at.elapsed()))))
     }
 
-    /// `None` if no result is to be expected.
+    /// Returns the result for `systole drill`, or `None` if the address is not probed.
     pub fn outcome(&self, me: &NodeName) -> Option<ProbedAddress> {
         let active = self.run.as_ref().map(|run| run.active.clone());
         let is_starting = self.run.as_ref().is_some_and(|run| run.length < self.start_timeout)
@@ -208,16 +255,23 @@ impl ServiceAddress {
         is_probed.then(|| ProbedAddress { group: self.key.clone(), active, outcome })
     }
 
-    pub fn finding(&self, about: String, text: String) -> Finding {
+    /// Creates a finding for the address's group.
+    pub fn finding(&self, about: FindingKey, text: String) -> Finding {
         Finding { group: Some(self.key.clone()), ..Finding::new(about, text) }
     }
 
     /// The first failure, with its cause and its fix.
     pub fn problem(&self) -> Option<String> {
-        let (key, ip, active) = (&self.key, self.spec.ip, &self.run.as_ref()?.active);
+        let (label, ip, active) = (&self.label, self.spec.ip, &self.run.as_ref()?.active);
         let (prober, neighbour, (target, response)) = self
             .views()
             .find_map(|(prober, view)| Some((prober, view.neighbour, *self.proven.failures(&view.results).first()?)))?;
+        if (target, response) == OWN_ADDRESS_LOST {
+            return Some(format!(
+                "{prober} can no longer probe {label} on {active}: {prober} has lost its own IP address in that \
+                 subnet. Restore the address. If it was removed on purpose: systole cleanup {ip}"
+            ));
+        }
         let Target::Port(port) = target else {
             let cause = match neighbour {
                 Some(host) => format!("{host} does, so check the switch port and the VLAN of {active}"),
@@ -234,7 +288,7 @@ impl ServiceAddress {
             _ => format!("does not answer {prober}; check the firewall and the routes (ip rule) of {active}"),
         };
         Some(format!(
-            "clients may not reach {key} on {active}: {at} {cause}. If the port was closed on purpose: systole cleanup {ip}"
+            "clients may not reach {label} on {active}: {at} {cause}. If the port was closed on purpose: systole cleanup {ip}"
         ))
     }
 }

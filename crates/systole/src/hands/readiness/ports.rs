@@ -1,6 +1,5 @@
-//! Which TCP ports a group listens on: those bound to its address, and the wildcard ports of its own processes. The machine's sshd
-//! also answers at a service address, and must not count.
-//! Not here: the kernel's table of sockets (machine/listening.rs).
+//! Finds the TCP ports of a group: those bound to its address, and the wildcard ports of its own processes. Unrelated
+//! listeners such as sshd also answer at a service address, and must be excluded.
 
 use crate::hands::executor::Runner;
 use crate::machine::family::Kin;
@@ -11,9 +10,9 @@ use std::ops::RangeInclusive;
 
 /// The most ports that are probed at one address.
 pub const PORTS_MAX: usize = 16;
-/// From here on the kernel chooses ports by default, so they differ after each start.
+/// The start of the ephemeral ports, which differ after each start of a service.
 const EPHEMERAL: u16 = 32768;
-/// A shorter name is the beginning of too many others.
+/// The shortest name that is matched as a prefix. Shorter ones match too many processes.
 const NAME_MIN: usize = 3;
 
 /// A service that runs here.
@@ -27,6 +26,7 @@ pub struct RunningService {
 }
 
 impl RunningService {
+    /// Returns the services of a group that should be running on this node.
     pub fn all_of(runner: &Runner) -> impl Iterator<Item = RunningService> {
         let running = runner.agents().filter(|(_, agent)| runner.is_held() || agent.is_warm());
         running.map(|(at, agent)| RunningService {
@@ -55,7 +55,7 @@ impl RunningService {
     }
 }
 
-/// The evidence that a process belongs to a service, the weakest first. A daemon leaves the family of its script.
+/// The evidence that a process belongs to a service, weakest first. Ancestry is no help, because daemons detach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Ownership {
     StartTime,
@@ -78,7 +78,7 @@ struct Listener {
     socket: String,
     /// The services with the best claim to it, as haresources spells them.
     owners: BTreeSet<String>,
-    /// The previous scan saw it too. The data port of an FTP transfer does not last that long.
+    /// Whether the previous scan saw the socket too. This excludes short-lived ones, such as FTP data ports.
     lasts: bool,
 }
 

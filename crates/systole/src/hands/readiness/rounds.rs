@@ -1,5 +1,5 @@
-//! The rounds in which a node probes the services of its peers and names the ports of its own. No failover waits for one.
-//! Not here: the results (address.rs), the standby's checks of itself (standby.rs).
+//! The periodic task that probes the services on peers and publishes the ports of local ones. It never delays a
+//! failover.
 
 use super::Readiness;
 use super::ports::{Listeners, RunningService};
@@ -7,7 +7,7 @@ use super::standby::StandbyChecks;
 use crate::hands::asides::{Aside, Others};
 use crate::hands::asks::Request;
 use crate::hands::executor::Runner;
-use crate::hands::network::ServiceProbe;
+use crate::hands::network::{CannotProbe, ServiceProbe};
 use crate::hands::work::Report;
 use crate::protocol::ProbeMessage;
 use crate::timer::Timer;
@@ -25,11 +25,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 
 const ROUND: Timer = Timer::new("readiness-round", service::ROUND);
-/// Whatever is healthy is checked in one of this many rounds. That stays below the six connections in 30 s of `ufw limit`.
+/// A healthy address is probed once in this many rounds, which stays below `ufw limit` (six connections in 30 s).
 const HEALTHY_ROUNDS: u32 = 4;
 /// Addresses in one round. Each may cost an ARP request, and switches limit those.
 const ADDRESSES: usize = 4;
-/// Each round costs heart a status, so it is longer by one `ROUND` for this many groups.
+/// Each round requests a status from the heart process, so it is lengthened by one `ROUND` per this many groups.
 const GROUPS_PER_ROUND: usize = 100;
 /// Results expire when this many probes in a row are missing.
 const LIFETIME_PROBES: u32 = 3;
@@ -40,6 +40,7 @@ const LISTENS_WITHIN: Duration = Duration::from_secs(60);
 /// This many results with all their ports fit one datagram.
 const MESSAGES_PER_DATAGRAM: usize = 2;
 
+/// The state of the periodic task.
 pub struct Rounds {
     readiness: Readiness,
     runners: BTreeMap<GroupId, Arc<Runner>>,
@@ -53,6 +54,7 @@ pub struct Rounds {
 }
 
 impl Rounds {
+    /// Chooses the length of a round from the number of groups.
     pub fn new(
         readiness: Readiness,
         configuration: &Configuration,
@@ -73,6 +75,7 @@ impl Rounds {
         }
     }
 
+    /// Runs rounds until the task is dropped.
     pub async fn run(mut self) {
         let mut began = Instant::now();
         loop {
@@ -146,7 +149,7 @@ impl Rounds {
         self.number + if soon { 1 } else { u64::from(HEALTHY_ROUNDS) }
     }
 
-    /// The standby's part.
+    /// Probes the due addresses that run on peers, and returns the results to send.
     async fn probe(&self, status: &Status) -> Vec<ProbeMessage> {
         // A peer whose heartbeats are late may be dead. That is a failover, and no fault of the service.
         let late = self.keepalive * 2 + service::ROUND / 2;
@@ -159,11 +162,18 @@ impl Rounds {
             let Some(peer) = peer.filter(is_punctual) else { continue };
             // A network whose heartbeats have stopped is reported as a dead link.
             let is_dead = |name: &str| peer.links.iter().any(|link| !link.up && *link.link.0 == *name);
-            let probe = ServiceProbe::of(&address.spec, &self.services).filter(|probe| !is_dead(probe.interface()));
-            let (ports, has_missed) = (address.ports_to_probe(), address.misses() > 0);
             address.due = self.next_turn(false);
+            let probe = match ServiceProbe::of(&address.spec, &self.services) {
+                Ok(probe) if !is_dead(probe.interface()) => probe,
+                Err(CannotProbe::NoOwnAddress) => {
+                    probes.spawn(std::future::ready((ip, address.responses_without_own_address(), None)));
+                    continue;
+                }
+                Ok(_) | Err(CannotProbe::Unavailable) => continue,
+            };
+            let ports = address.ports_to_probe();
+            let has_missed = address.misses() > 0;
             probes.spawn(async move {
-                let Some(probe) = probe else { return (ip, Vec::new(), None) };
                 let responses = probe.run(&ports).await;
                 let is_lost = has_missed && !responses.contains(&(Target::Address, Response::Open));
                 (ip, responses, if is_lost { probe.answering_neighbour().await } else { None })
@@ -179,7 +189,7 @@ impl Rounds {
         messages
     }
 
-    /// The active node's part.
+    /// Returns the port lists of the due addresses that run on this node.
     async fn announce(&mut self) -> Vec<ProbeMessage> {
         let due = self.due(true);
         if !due.is_empty() {
@@ -202,7 +212,8 @@ impl Rounds {
         due.into_iter().filter_map(announce).collect()
     }
 
-    /// A service that listens at another address is misconfigured. Otherwise it may be slow, and gets its start timeout.
+    /// Reports a port that refuses connections after a move as a failed start: at once if the service listens on
+    /// another address, otherwise after its start timeout.
     fn fail_start(&self, runner: &Runner, at: SocketAddr, worked_on: &NodeName, is_overdue: bool) {
         let places = self.listeners.places(runner, at.port());
         let is_right = |place: &SocketAddr| place.ip() == at.ip() || place.ip().is_unspecified();
@@ -217,7 +228,7 @@ impl Rounds {
     }
 
     fn send(&self, status: &Status, messages: &[ProbeMessage]) {
-        // A peer that tells no version is a Heartbeat, or too old to skip unknown messages between the hands processes.
+        // A peer without a version is a Heartbeat, or too old to ignore unknown messages.
         let listens = |node: &&NodeStatus| !node.me && node.state == NodeState::Active && node.version.is_some();
         for peer in status.nodes.iter().filter(listens) {
             let peer = Others { nodes: vec![peer.name.clone()], ..self.readiness.peers.clone() };
@@ -238,7 +249,13 @@ fn is_maintained(group: &GroupStatus, status: &Status) -> bool {
 
 /// The one node that serves the group, and for how long it has.
 fn steady_service<'a>(group: &'a GroupStatus, status: &Status) -> Option<(&'a NodeName, Duration)> {
-    let period = group.period.as_ref().filter(|_| group.owners.len() == 1 && !is_maintained(group, status))?;
+    if group.owners.len() != 1 || is_maintained(group, status) {
+        return None;
+    }
+    let period = group.period.as_ref()?;
     let active = period.on.as_ref().filter(|node| group.serving(&status.node).any(|serving| serving == *node))?;
     Some((active, Duration::from_millis(period.for_ms)))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,12 @@
-//! The quick checks of a standby: no service of the group runs here, its addresses could be added, and the disks have space.
-//! Not here: the slower check of each service's files (executor/preflight.rs).
+//! The quick checks of a standby: no service of the group runs here, its addresses could be added, and the disks have
+//! space. See executor/preflight.rs for the slower check of each service.
 
 use crate::hands::agent::process::Turn;
 use crate::hands::agent::{Agent, State};
 use crate::hands::executor::{Runner, preflight};
 use crate::hands::task::{Locked, Task};
 use crate::machine::listening;
+use crate::protocol::{FindingKey, FindingKind};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,24 +16,26 @@ use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-const DISKS: &str = "the disk space of this node";
-/// The most groups whose services are asked in one round, so that many scripts are no load.
+/// The most groups that are checked in one round, to limit the load from scripts.
 const GROUPS: usize = 8;
 
+/// The schedule of the standby checks.
 pub struct StandbyChecks {
     /// The time between two checks of a group that was ready.
     period: Duration,
     checked: BTreeMap<GroupId, Instant>,
-    /// A disk that hangs keeps this task, and nothing else.
+    /// The disk space check. It has its own task, so that a hung disk blocks nothing else.
     disks: Option<Task>,
 }
 
 impl StandbyChecks {
+    /// Creates a schedule in which every group is due.
     pub fn new(period: Duration) -> StandbyChecks {
         StandbyChecks { period, checked: BTreeMap::new(), disks: None }
     }
 
-    /// Takes each group with whether this node is its standby. If it is one, returns the evidence and the time of the oldest check.
+    /// Starts the checks that are due. Each group comes with whether this node is its standby. Returns the evidence and
+    /// the time of the oldest check, if this node is a standby at all.
     pub fn round(
         &mut self,
         groups: &[(Arc<Runner>, bool)],
@@ -46,7 +49,9 @@ impl StandbyChecks {
                     runner.agents().filter_map(|(_, agent)| agent.configured_period()).fold(self.period, Duration::max);
                 let is_fresh = self.checked.get(&runner.id).is_some_and(|at| at.elapsed() < period);
                 let is_busy = runner.memory().standby_check.as_ref().is_some_and(Task::is_running);
-                due.extend(Some(runner).filter(|_| !is_busy && (!is_fresh || is_suspect(runner))));
+                if !is_busy && (!is_fresh || is_suspect(runner)) {
+                    due.push(runner);
+                }
             } else if self.checked.remove(&runner.id).is_some() {
                 runner.memory().standby_check = None;
                 subjects(runner).for_each(|(fault, about)| _ = runner.record_standby(fault, about, None));
@@ -65,55 +70,56 @@ impl StandbyChecks {
     }
 }
 
-fn about_addresses(runner: &Runner) -> String {
-    format!("the addresses of {}", runner.key)
+fn about_addresses(runner: &Runner) -> FindingKey {
+    FindingKind::AddressPreflight.of(&runner.key)
 }
 
-fn about_stray(runner: &Runner) -> String {
-    format!("the services of {} on the standby", runner.key)
+fn about_stray(runner: &Runner) -> FindingKey {
+    FindingKind::StrayService.of(&runner.key)
 }
 
-fn subjects(runner: &Runner) -> impl Iterator<Item = (StandbyFault, String)> {
+fn subjects(runner: &Runner) -> impl Iterator<Item = (StandbyFault, FindingKey)> {
     [(StandbyFault::CannotStart, about_addresses(runner)), (StandbyFault::Stray, about_stray(runner))].into_iter()
 }
 
 fn is_suspect(runner: &Runner) -> bool {
-    subjects(runner).any(|(fault, about)| runner.standby().evidence.lock().suspects(fault, &about))
+    subjects(runner).any(|(fault, about)| runner.standby().evidence.lock().suspects(fault, &about.identifier()))
 }
 
 async fn check_disks(runner: Arc<Runner>, is_standby: bool) {
     let problem = if is_standby { spawn_blocking(preflight::full_disk).await.unwrap_or_default() } else { None };
     let text = problem.map(|why| preflight::cannot_take_over("services", &why));
-    runner.standby().record(StandbyFault::CannotStart, DISKS.to_owned(), None, text);
+    runner.standby().record(StandbyFault::CannotStart, FindingKind::DiskSpace.into(), None, text);
 }
 
-/// Any job of the group cancels this.
+/// Checks one group's addresses, stray services and ports. Any job for the group cancels this.
 async fn check(runner: Arc<Runner>, ports: Vec<SocketAddr>) {
-    let problem = preflight::address_problem(&runner.specs()).map(|why| preflight::cannot_take_over(&runner.key, &why));
+    let problem =
+        preflight::address_problem(&runner.specs()).map(|why| preflight::cannot_take_over(&runner.label, &why));
     runner.record_standby(StandbyFault::CannotStart, about_addresses(&runner), problem);
     let mut stray = None;
     for (at, agent) in runner.agents().filter(|(_, agent)| can_stray(agent)) {
         let is_for_other_group = || runner.other_user(at).is_some() || runner.is_explained(at);
-        // Outside the group's turn, so that a failover never waits for the answer.
+        // Bypass the group's lock, so that a failover never waits for this check.
         if !is_for_other_group()
             && matches!(agent.status(&Turn::default()).await, State::Running | State::Degraded(_))
             && !is_for_other_group()
         {
-            let (name, key) = (agent.public_name(), &runner.key);
+            let (name, label) = (agent.public_name(), &runner.label);
             let fix = agent.unit().map_or_else(|| "stop it".to_owned(), |unit| format!("systemctl stop {unit}"));
-            stray = Some(format!("{name} runs here, although this node is the standby of {key}: {fix}"));
+            stray = Some(format!("{name} runs here, although this node is the standby of {label}: {fix}"));
             break;
         }
     }
     if stray.is_none() && has_nothing_here(&runner) {
         let port = spawn_blocking(move || occupied_port(&ports)).await.unwrap_or_default();
         let why = port.map(|port| format!("another program listens on port {port} (ss -tlnp shows it)"));
-        stray = why.map(|why| preflight::cannot_take_over(&runner.key, &why));
+        stray = why.map(|why| preflight::cannot_take_over(&runner.label, &why));
     }
     runner.record_standby(StandbyFault::Stray, about_stray(&runner), stray);
 }
 
-/// Has the group services, none of which may run on a standby?
+/// Whether the group has services, and none of them may run on this standby.
 fn has_nothing_here(runner: &Runner) -> bool {
     runner.agents().next().is_some()
         && runner
@@ -121,7 +127,7 @@ fn has_nothing_here(runner: &Runner) -> bool {
             .all(|(at, agent)| can_stray(agent) && runner.other_user(at).is_none() && !runner.is_explained(at))
 }
 
-/// A program that listens at all addresses would get the group's clients, and keep its service from starting.
+/// Finds a port with a wildcard listener, which would receive the group's clients and keep its service from starting.
 fn occupied_port(ports: &[SocketAddr]) -> Option<u16> {
     let occupies = |listener: &SocketAddr| {
         let meets = |at: &SocketAddr| at.port() == listener.port() && (listener.is_ipv6() || at.is_ipv4());
@@ -130,7 +136,8 @@ fn occupied_port(ports: &[SocketAddr]) -> Option<u16> {
     listening::listeners().map(|(at, _)| at).find(occupies).map(|at| at.port())
 }
 
-/// Warm services and replicas belong on a standby. A script that has never reported "stopped" may be unable to.
+/// Whether it is a fault if the service reports running on a standby. Warm services and replicas belong there, and a
+/// script that has never reported "stopped" may be unable to.
 fn can_stray(agent: &Agent) -> bool {
     !agent.is_warm() && agent.copy.is_none() && agent.is_watched() && agent.was_seen_stopped()
 }

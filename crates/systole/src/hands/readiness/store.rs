@@ -1,5 +1,4 @@
-//! The file `ports` of the state directory: which ports count, so that a restart of the daemon hides no fault.
-//! Not here: when a port counts (systole-core, readiness/service.rs).
+//! The state file `ports`, which persists the targets that have answered a probe so that a restart hides no fault.
 
 use super::address::ServiceAddress;
 use crate::bridge::Level;
@@ -17,9 +16,13 @@ use tokio::sync::mpsc::UnboundedSender;
 
 const FILE: &str = "ports";
 
-/// For each address, the fingerprint of its group and the targets that count.
-type Content = BTreeMap<IpAddr, (GroupId, ProvenTargets)>;
+type Content = BTreeMap<IpAddr, StoredProbe>;
 
+/// The fingerprint of an address's group, its proven targets, and whether it has ever answered this node.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
+
+/// The file's content and its background writer.
 #[derive(Debug)]
 pub struct PortsFile {
     content: Content,
@@ -35,6 +38,7 @@ pub fn fingerprint(group: &Group) -> GroupId {
 }
 
 impl PortsFile {
+    /// Reads the file. An unreadable one is logged and treated as empty.
     pub fn open(state_dir: &Path, reports: UnboundedSender<Report>) -> PortsFile {
         let store = Store::new(Directory::new(state_dir), Writer::Hands);
         let content = match store.read(FILE) {
@@ -43,21 +47,28 @@ impl PortsFile {
             Found::Unreadable(_) => None,
         };
         if content.is_none() {
-            let text =
-                format!("The file {FILE} in the state directory cannot be read; ports count once they answer again.");
+            let text = format!(
+                "Cannot read the file {FILE} in the state directory; the service probe will learn its \
+                     content again."
+            );
             let _ = reports.send(Report::Note { level: Level::Warn, text });
         }
         PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }
     }
 
-    pub fn proven(&self, ip: IpAddr, fingerprint: GroupId) -> ProvenTargets {
-        let stored = self.content.get(&ip).filter(|(stored, _)| *stored == fingerprint);
-        stored.map(|(_, proven)| proven.clone()).unwrap_or_default()
+    /// Returns the proven targets of `ip` and whether it has answered this node, unless its group has changed.
+    pub fn proven(&self, ip: IpAddr, fingerprint: GroupId) -> (ProvenTargets, bool) {
+        match self.content.get(&ip) {
+            Some(StoredProbe(stored, proven, has_probed)) if *stored == fingerprint => (proven.clone(), *has_probed),
+            _ => (ProvenTargets::default(), false),
+        }
     }
 
     /// Writes the file if its content has changed.
     pub fn save<'a>(&mut self, addresses: impl Iterator<Item = &'a ServiceAddress>) {
-        let entry = |address: &ServiceAddress| (address.spec.ip, (address.fingerprint, address.proven.clone()));
+        let entry = |address: &ServiceAddress| {
+            (address.spec.ip, StoredProbe(address.fingerprint, address.proven.clone(), address.has_probed))
+        };
         let content: Content = addresses.filter(|address| address.counts()).map(entry).collect();
         if content != self.content {
             self.content.clone_from(&content);
@@ -67,6 +78,7 @@ impl PortsFile {
         }
     }
 
+    /// Waits up to `within` for a pending write.
     pub fn close(&mut self, within: Duration) {
         if let Some(writer) = &mut self.writer {
             writer.close(within);
