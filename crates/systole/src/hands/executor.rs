@@ -1,8 +1,9 @@
-//! Does the jobs of heart on the groups of this node: at most one job a group, each in a task of its own.
-//! Here: which job runs, what replaces what, what is reported. Not here: how a group is started (executor/).
+//! Runs the jobs that the heart process sends. Each group has at most one job at a time, in its own task, and a new job
+//! cancels the previous one.
 
 mod bound;
 mod common;
+mod error;
 mod inspect;
 pub mod lines;
 mod member;
@@ -56,22 +57,23 @@ pub struct Executor {
     running: BTreeMap<GroupId, Running>,
     /// Groups that the last daemon ran, and that are no longer in haresources.
     dropped: Vec<lines::Dropped>,
-    /// Groups that are not stopped when heart is gone, for maintenance, and until when.
+    /// The groups that keep running without the heart process, as during maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
-    /// They watch the addresses, and whether this node leads.
+    /// Background tasks: address monitoring, preflight checks and leader checks.
     watchers: Vec<Task>,
 }
 
-/// What differs in a test: how long things may take, and where mail goes.
+/// Settings that tests override: timeouts, the mailer and the run directory.
 #[derive(Debug, Clone, Default)]
 pub struct Surroundings {
     pub limits: Option<Limits>,
     pub mailer: Mailer,
-    /// Where things are written down that a next life of this program has to know.
+    /// The directory for state that the next incarnation needs.
     pub run_dir: Option<PathBuf>,
 }
 
-/// A runner for each group, with what has to end of its earlier line. Also the groups that only the last daemon had.
+/// Creates a runner for each group, including the resources that a configuration change removed from it. Also returns
+/// the groups that were removed entirely.
 fn runners(
     configuration: &Configuration,
     around: &Surroundings,
@@ -81,10 +83,12 @@ fn runners(
 ) -> (BTreeMap<GroupId, Arc<Runner>>, Vec<lines::Dropped>) {
     let environment = Arc::new(Environment::new(configuration));
     let (bus, core) = (Bus::default(), &configuration.core);
+    let labels = systole_config::labels(&configuration.groups);
     let runner = |group: &Group| {
         let group = &shared.commons.run_alike(group);
         let members = member::of_group(group, configuration, &environment, &bus, around, copies.get(&group.id));
-        Runner::new(group, members, Arc::clone(shared), core.nodes.len() == 2)
+        let label = labels.get(&group.key).unwrap_or(&group.key).clone();
+        Runner::new(group, label, members, Arc::clone(shared), core.nodes.len() == 2)
     };
     let with_earlier = |group: &Group| {
         let runner_of = runner(group);
@@ -103,7 +107,7 @@ fn runners(
 }
 
 impl Executor {
-    /// Begins to watch the addresses that it will hold; touches no resource yet.
+    /// Creates the executor and starts its background tasks. Does not touch any resource.
     pub fn with(configuration: &Configuration, reports: UnboundedSender<Report>, around: &Surroundings) -> Executor {
         let services = Services::new(reports.clone());
         let network =
@@ -125,7 +129,7 @@ impl Executor {
         Executor { groups, copies, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
     }
 
-    /// Ends the task of a group's job. Jobs run on this very thread, so one that has not finished will not any more.
+    /// Cancels a group's job. Jobs run on this thread, so an unfinished one cannot complete concurrently.
     fn give_up(&mut self, group: GroupId) -> Option<JoinHandle<()>> {
         let Running { job, task } = self.running.remove(&group)?;
         if !task.is_finished() {
@@ -135,8 +139,8 @@ impl Executor {
         Some(task)
     }
 
-    /// Begins a job. One that still runs on the same group is given up: its processes are killed, it is reported
-    /// as cancelled, and only when they are dead does the new one begin.
+    /// Starts a job. A job still running for the group is reported as cancelled and its processes are killed. The new
+    /// job begins once they have exited.
     pub fn run(&mut self, job: Job) {
         if job.kind == JobKind::Announce {
             return self.announce(&job);
@@ -146,7 +150,7 @@ impl Executor {
         {
             runner.drop_addresses();
             if self.running.get(&job.group).is_some_and(|running| running.job == job.id) {
-                // The stop that is under way goes on.
+                // Let the running stop job continue.
                 return;
             }
         }
@@ -157,26 +161,26 @@ impl Executor {
         }
         let before = self.give_up(job.group);
         let Some(runner) = self.groups.get(&job.group).cloned() else {
-            let why = format!("there is no group {} in haresources here", job.group);
+            let why = format!("group {} is not in this node's haresources", job.group);
             self.shared.done(job.id, job.group, Outcome::Failed { why });
             return;
         };
         let task = tokio::spawn(async move {
             if let Some(before) = before {
-                // Cancelled or ended, what matters is that it is no longer there.
+                // Wait for the previous task to end, whatever its result.
                 let _ = before.await;
             }
             runner.turn.wait().await;
             let order = if job.addresses_first { Order::AddressesFirst } else { Order::OfTheLine };
             let outcome = runner.work(job.kind, job.with.as_ref(), order).await;
             let runs = match job.kind {
-                // What had failed before may run by somebody's hand.
+                // An operator may have restarted the failed service.
                 JobKind::Inspect if runs_whole(&outcome) => {
                     runner.memory().failed = None;
                     true
                 }
                 JobKind::Start | JobKind::Warm => outcome == Outcome::Done,
-                // What is warm runs on.
+                // Warm services keep running.
                 JobKind::Yield => runner.memory().ready,
                 JobKind::Stop | JobKind::Cool | JobKind::Inspect | JobKind::Announce => false,
             };
@@ -190,12 +194,13 @@ impl Executor {
         self.running.insert(job.group, Running { job: job.id, task });
     }
 
-    /// Beside whatever else is under way on the group.
+    /// Announces the group's addresses without cancelling its running job.
     fn announce(&self, job: &Job) {
         let outcome = self.groups.get(&job.group).map_or(Outcome::Done, |runner| runner.announce());
         self.shared.done(job.id, job.group, outcome);
     }
 
+    /// Renews the address leases of `groups`, as granted at `since_ns`.
     pub fn keep(&mut self, groups: &[GroupId], since_ns: u64) {
         let runners: Vec<_> = groups.iter().filter_map(|group| self.groups.get(group)).collect();
         let specs: Vec<_> = runners.iter().flat_map(|runner| runner.specs()).collect();
@@ -203,6 +208,7 @@ impl Executor {
         runners.into_iter().for_each(|runner| runner.announce_adopted());
     }
 
+    /// Lets `groups` run for `lifetime_s` of maintenance, even if the heart process exits.
     pub fn maintain(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
         let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
         self.spared = (groups.iter().copied().collect(), (!groups.is_empty()).then(|| Instant::now() + left));
@@ -212,14 +218,15 @@ impl Executor {
         self.shared.network.addresses.lock().leases.extend(&specs, until_ns);
     }
 
+    /// Leaves `groups` running for `lifetime_s`, so that the next incarnation can adopt them.
     pub fn leave(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
-        // Longer than its addresses nothing of it may stay without a daemon: another node takes it then, and two would write to
-        // one disk.
+        // Without a daemon, services must not outlive their addresses. Another node takes over then, and both would
+        // write to the same disk.
         let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
         if self.spares_for().is_none() {
             self.spared = (groups.iter().copied().collect(), Some(Instant::now() + left));
         }
-        // A maintenance of others lasts longer than these may stay.
+        // Maintenance of other groups lasts longer than these may run, so stop these on a timer.
         let ending = groups.iter().filter(|group| !self.spared.0.contains(*group));
         for runner in ending.filter_map(|group| self.groups.get(group).cloned()) {
             tokio::spawn(async move {
@@ -227,7 +234,7 @@ impl Executor {
                 runner.release().await
             });
         }
-        // Nothing that is seen from now on is told to anybody, nor put back.
+        // Stop reporting and repairing changes.
         self.watchers.clear();
         self.copies.values().for_each(Copies::rest);
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
@@ -239,7 +246,7 @@ impl Executor {
     fn withhold(&mut self, groups: &[GroupId]) {
         let specs = groups.iter().filter_map(|group| self.groups.get(group)).flat_map(|runner| runner.specs());
         if let Err(why) = self.shared.network.addresses.lock().withhold(specs.map(|spec| spec.ip).collect()) {
-            self.shared.note(Level::Error, why);
+            self.shared.note(Level::Error, why.to_string());
         }
     }
 
@@ -248,11 +255,12 @@ impl Executor {
         self.groups.values().map(|runner| runner.turn.clone()).collect()
     }
 
+    /// Probes a group's addresses in the background, and reports the result.
     pub fn probe(&mut self, group: GroupId, span: Duration) {
         let Some(runner) = self.groups.get(&group).cloned() else { return };
         tokio::spawn(async move {
             let wire = runner.probe(span).await;
-            // After the main loop has gone there is nobody to tell.
+            // Sending fails only after the main loop has exited.
             let _ = runner.shared.reports.send(Report::News(Input::Reply(Reply::Probed { group, wire })));
         });
     }
@@ -281,28 +289,33 @@ impl Work for Executor {
     fn spares_for(&self) -> Option<Duration> {
         let (groups, until) = &self.spared;
         let runs = |group: &GroupId| self.groups.get(group).is_some_and(|runner| runner.may_run());
-        let left = until.filter(|_| groups.iter().any(runs))?.saturating_duration_since(Instant::now());
+        if !groups.iter().any(runs) {
+            return None;
+        }
+        let left = until.as_ref()?.saturating_duration_since(Instant::now());
         (!left.is_zero()).then_some(left)
     }
 
-    /// Looks at every group, all at once, and reads ahead what a takeover would have to wait for.
-    /// Addresses of a group that runs are watched from now on.
+    /// Inspects all groups concurrently, and preloads data that a failover needs. Starts monitoring the groups that are
+    /// running.
     async fn inspect_all(&mut self) -> Vec<(GroupId, Condition)> {
         if let Some(book) = &self.shared.book {
             let run_dir = book.run_dir();
             orphans::end(run_dir);
             self.shared.network.addresses.lock().source_routes.recover(run_dir);
             if let Err(error) = book.write() {
-                let text =
-                    format!("{}: {error}; a changed haresources is not compared after a restart", run_dir.display());
+                let text = format!(
+                    "cannot write to {}: {error}; resources removed from haresources will not be stopped \
+                         after a reload",
+                    run_dir.display()
+                );
                 self.shared.note(Level::Warn, text);
             }
         }
         let still = self.shared.commons.stand_still().await;
         self.dropped.drain(..).for_each(lines::Dropped::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
-            self.shared
-                .note(Level::Info, "What was left of a move that a killed daemon had begun is removed.".to_owned());
+            self.shared.note(Level::Info, "Removed the rules and routes of an interrupted switchover.".to_owned());
         }
         let look = |runner: Arc<Runner>| async move {
             runner.prepare().await;
@@ -312,11 +325,12 @@ impl Work for Executor {
             self.groups.iter().map(|(id, runner)| (*id, tokio::spawn(look(Arc::clone(runner))))).collect();
         let mut found = Vec::new();
         for (id, look) in looks {
-            // A look that broke has seen nothing, so something may be there.
+            // If the inspection panicked, assume that something is running.
             found.push((id, look.await.unwrap_or(Condition::Partial)));
         }
         drop(still);
-        // Not before all have been looked at: what fails earlier than heart has heard of it would be passed over.
+        // Start monitoring only at this point: the heart process ignores failures of a group whose state it has not
+        // received.
         let runs = |condition: &Condition| matches!(condition, Condition::Running | Condition::Lasts { .. });
         for (id, _) in found.iter().filter(|(_, condition)| runs(condition)) {
             if let Some(runner) = self.groups.get(id) {
@@ -326,14 +340,14 @@ impl Work for Executor {
         found
     }
 
-    /// Heart is gone: everything that runs or may run here is stopped, groups side by side, each in the order of its line.
-    /// Needs nobody; ends when all stops have ended, each within its own deadline.
+    /// Stops all groups concurrently after the heart process has exited, each in reverse start order and within its own
+    /// timeouts. Returns whether every stop succeeded.
     async fn release_everything(&mut self) -> bool {
         self.copies.values().for_each(Copies::rest);
         let (left, mut spared) = (self.spares_for(), BTreeSet::new());
         if let Some(left) = left {
             spared.clone_from(&self.spared.0);
-            // An end for them, also where addresses have none: nobody may be left to take them away.
+            // Give even permanent addresses a lifetime, because no process may be left to remove them.
             let lifetime_s = u32::try_from(left.as_secs().max(1)).unwrap_or(u32::MAX);
             let runners = spared.iter().filter_map(|group| self.groups.get(group));
             runners.for_each(|runner| runner.leave_addresses(lifetime_s));
@@ -349,14 +363,14 @@ impl Work for Executor {
         }
         let mut all = true;
         for stop in stops {
-            // A stop that broke has stopped nothing that anybody could swear to.
+            // A stop that panicked counts as failed.
             all &= stop.await.unwrap_or(false);
         }
         all
     }
 }
 
-/// Did a look find all of it?
+/// Whether an inspection found the whole group running.
 fn runs_whole(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Found(Condition::Running | Condition::Lasts { .. }))
 }
@@ -364,7 +378,7 @@ fn runs_whole(outcome: &Outcome) -> bool {
 impl Drop for Executor {
     fn drop(&mut self) {
         self.copies.values().for_each(Copies::rest);
-        // They hold what they watch.
+        // Monitoring tasks hold their runners, so break the reference cycle.
         self.groups.values().for_each(|runner| runner.stop_watching());
         for running in self.running.values() {
             running.task.abort();

@@ -1,5 +1,4 @@
-//! Asks on this node whether it leads, for a group that follows a leader, and tells heart whenever the answer changes.
-//! Not here: where the group runs for that (core).
+//! Runs the leader check of a group that follows an external leader, and reports changes to the heart process.
 
 use super::agent::process::{Call, Turn, exit_words};
 use super::task::Task;
@@ -19,17 +18,17 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, timeout};
 
-/// An address is to follow within a second or two.
+/// The interval between checks, so that an address follows the leader within two seconds.
 const PERIOD: Duration = Duration::from_secs(1);
-/// What takes longer is no answer.
+/// The timeout of one check.
 const DEADLINE: Duration = Duration::from_secs(2);
 /// A page up to this size is read to its end: some servers complain if a client hangs up earlier.
 const PAGE_MAX: u64 = 64 * 1024;
 
-/// Other words for the same answer are told this often at most: a program may say something new each time.
+/// The rate limit for reporting new output with an unchanged result. A program's output may differ every time.
 const REWORDED: Duration = Duration::from_secs(10);
 
-/// Nothing for a group that follows nobody.
+/// Starts the leader check, if the group has one.
 pub fn begin(group: &Group, reports: &UnboundedSender<Report>) -> Option<Task> {
     let what = group.follow.clone()?;
     Some(Task::spawn(follow(group.id, what, reports.clone())))
@@ -41,8 +40,8 @@ async fn follow(group: GroupId, what: Check, reports: UnboundedSender<Report>) {
         let (lead, said) = match &what {
             Check::Cmd(path) => program(path).await,
             Check::Http(url) => page(url).await,
-            // The files allow no others.
-            other => (Lead::Unclear, format!("{other} cannot say who leads")),
+            // The configuration parser rejects other kinds.
+            other => (Lead::Unclear, format!("{other} cannot be used as a leader check")),
         };
         let said = clean(&said, 500);
         let known = |(before, words, at): &(Lead, String, Instant)| {
@@ -50,7 +49,7 @@ async fn follow(group: GroupId, what: Check, reports: UnboundedSender<Report>) {
         };
         if !told.as_ref().is_some_and(known) {
             told = Some((lead, said.clone(), Instant::now()));
-            // After the main loop has gone there is nobody to tell.
+            // Sending fails only after the main loop has exited.
             let _ = reports.send(Report::News(Input::Followed { group, lead, said }));
         }
         sleep(PERIOD).await;
@@ -70,13 +69,14 @@ async fn page(url: &Url) -> (Lead, String) {
         Ok(Ok(line)) => line,
     };
     match status(&line) {
-        None => (Lead::Unclear, format!("what answers at {page} is no web server")),
+        None => (Lead::Unclear, format!("{page} did not send an HTTP response")),
         Some((200, answer)) => (Lead::Here, format!("{page} answers {answer}")),
-        Some((_, answer)) => (Lead::NotHere, format!("{page} answers {answer}, and not 200")),
+        Some((_, answer)) => (Lead::NotHere, format!("{page} answers {answer}, expected 200")),
     }
 }
 
-/// The files are the same on all nodes, so they name this one 127.0.0.1, also where its page has the machine's own address.
+/// Connects to the URL. All nodes share one configuration, so it names 127.0.0.1 even if the server binds only to the
+/// node's own address. That address is tried if loopback refuses.
 async fn connect(url: &Url) -> std::io::Result<TcpStream> {
     let own = url.host == "localhost" || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     match TcpStream::connect((url.host.as_str(), url.port)).await {
@@ -87,7 +87,7 @@ async fn connect(url: &Url) -> std::io::Result<TcpStream> {
     }
 }
 
-/// As `grep` has it: 0 is yes, 1 is no, and everything else says that it could not tell.
+/// Runs a check program. As with `grep`, exit code 0 means yes, 1 means no, and anything else is an error.
 async fn program(path: &Path) -> (Lead, String) {
     match Call::plain(path.to_owned(), [""; 0], DEADLINE).run(&Turn::default()).await {
         Err(error) => (Lead::Unclear, format!("{}: {error}", path.display())),
@@ -97,7 +97,7 @@ async fn program(path: &Path) -> (Lead, String) {
                 Some(1) => Lead::NotHere,
                 _ => Lead::Unclear,
             };
-            (lead, format!("{} gave {}{}", path.display(), exit_words(finished.status), finished.output.said()))
+            (lead, format!("{} ended with {}{}", path.display(), exit_words(finished.status), finished.output.said()))
         }
     }
 }

@@ -1,17 +1,18 @@
-//! Everything that hands does on the network. A module uses only those in the rows below its own.
+//! Service addresses and ARP probes. Each module uses only those in the rows below its own.
 //!
 //! | modules | job |
 //! | --- | --- |
 //! | `upkeep`, `rivals`, `handover` | defend held addresses against other programs and other machines; move them without loss |
-//! | `addresses`, `probe`, `service_probe`, `neighbours`, `suppression` | hold service addresses; find out who has one, which machines live, and whether a cache answers for them |
-//! | `wire`, `drift`, `ledger` | send and hear frames; compare wanted with present; count fights |
+//! | `addresses`, `probe`, `service_probe`, `neighbours`, `suppression` | hold service addresses; find out who has one, which hosts are up, and whether a cache answers for them |
+//! | `wire`, `drift`, `ledger` | send and receive frames; compare wanted and present addresses; count interference |
 //! | `kernel`, `snapshot` | read interfaces and addresses |
 //!
-//! To *ask* always means to send an ARP request or a neighbour solicitation. Every error is a sentence for people.
-//! Not here: when a group is taken (core), the order of its resources (executor), the bytes of frames (systole-sys).
+//! Throughout these modules, "ARP" includes IPv6 neighbour discovery. An address is *held* while this node is
+//! responsible for it. The frame formats are in systole-sys.
 
 mod addresses;
 mod drift;
+mod error;
 mod handover;
 pub mod kernel;
 mod ledger;
@@ -27,10 +28,11 @@ mod upkeep;
 mod wire;
 
 pub use addresses::leases::seconds_left;
-pub use handover::{Handover, possible as can_hand_over};
+pub use error::NetworkError;
+pub use handover::{Handover, HandoverError, possible as can_hand_over};
 pub use neighbours::Neighbours;
 pub use probe::service;
-pub use service_probe::ServiceProbe;
+pub use service_probe::{CannotProbe, ServiceProbe};
 pub use suppression::ArpSuppression;
 
 use super::task::{Locked, Task};
@@ -49,7 +51,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use upkeep::placement::{Groups, Placement};
 use wire::announcers::REPEATS;
 
-/// What the executor has of all this.
+/// The executor's interface to the network.
 #[derive(Debug)]
 pub struct Network {
     pub addresses: Locked<Addresses>,
@@ -61,7 +63,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// `services`: the addresses of all groups. With a lifetime, the kernel removes an address that is not renewed in time.
+    /// Creates the interface for the addresses of all groups. With a lifetime, the kernel removes an address that is
+    /// not renewed in time.
     pub fn new(services: Vec<IpAddr>, lifetime_s: Option<u32>, reports: UnboundedSender<Report>) -> Network {
         let (services, reporter) = (Arc::new(services.into_iter().collect()), Reporter(reports));
         let addresses = Locked::new(Addresses::new(lifetime_s, &reporter));
@@ -88,12 +91,12 @@ impl Network {
     }
 
     /// Adds, announces and holds the addresses. After an error some of them may be present.
-    pub async fn take(&self, specs: &[AddressSpec]) -> Result<Taken, String> {
+    pub async fn take(&self, specs: &[AddressSpec]) -> Result<Taken, NetworkError> {
         self.queue.take(&self.addresses, specs).await
     }
 
     /// Removes the addresses, and cancels a `take` of them that still waits. After an error some may be present.
-    pub fn release(&self, specs: &[AddressSpec]) -> Result<(), String> {
+    pub fn release(&self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
         self.queue.cancel(specs);
         self.addresses.lock().release(specs)
     }
@@ -118,6 +121,6 @@ impl Network {
 }
 
 #[cfg(test)]
-mod testing;
+pub mod testing;
 #[cfg(test)]
 mod tests;

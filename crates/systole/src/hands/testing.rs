@@ -1,5 +1,4 @@
-//! What the tests of hands share: a private network, a configuration of a few lines, scripted agents.
-//! Not here: tests.
+//! Shared test fixtures: private network namespaces, a minimal configuration and scripted agents.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod clock;
@@ -19,7 +18,7 @@ use systole_config::{Configuration, Group, Logging, Realtime, Resource, Resource
 use systole_core::{Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, NodeName, Outcome, Settings, Timing};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-/// Nothing in a test may take so long.
+/// A timeout that no passing test reaches.
 pub const LONG: Duration = Duration::from_secs(60);
 
 /// Shell code that ends only after hands has begun to read the script's output, and so after the script's timeout has been armed:
@@ -38,7 +37,7 @@ pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Sen
     in_private_network_for(2 * LONG, body);
 }
 
-/// The same for a test that may take longer.
+/// Like [`in_private_network`], with a custom time limit.
 pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: impl FnOnce() -> F + Send + 'static) {
     // The limit is kept outside the runtime, whose clock the test may stop or skip.
     let ((running, ended), (give_up, given_up)) =
@@ -66,7 +65,7 @@ pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: imp
     }
 }
 
-/// Runs `ip` with these words in the namespace of the calling thread; gives what it printed.
+/// Runs `ip` in the calling thread's namespace, and returns its output.
 pub fn ip(words: &str) -> String {
     let out = Command::new("ip").args(words.split_whitespace()).output().expect("this test needs iproute2");
     assert!(out.status.success(), "ip {words}: {}", String::from_utf8_lossy(&out.stderr));
@@ -75,7 +74,7 @@ pub fn ip(words: &str) -> String {
     String::from_utf8_lossy(&out.stdout).into_owned()
 }
 
-/// A cable within this namespace: `left` with 10.9.0.1/24 and its other end `right`.
+/// Creates a veth pair: `left` with 10.9.0.1/24, and its far end `right`.
 pub fn cable() {
     ip("link set lo up");
     ip("link add left type veth peer name right");
@@ -112,7 +111,7 @@ pub fn block_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// A directory of scripted agents that write what they are asked into one trace.
+/// A directory of scripted agents that log their actions to one trace.
 #[derive(Debug)]
 pub struct Stage {
     pub dir: tempfile::TempDir,
@@ -127,7 +126,7 @@ impl Stage {
         self.dir.path().join(name)
     }
 
-    /// An honest agent `name`: a flag file is its state. `extra` runs first, as shell, with `$action` set.
+    /// Writes an agent whose state is a flag file. The shell code `extra` runs first, with `$action` set.
     pub fn agent(&self, name: &str, extra: &str) -> Resource {
         let dir = self.dir.path().display();
         let script = format!(
@@ -140,7 +139,7 @@ impl Stage {
         resource(name, ResourceKind::ResourceD { path })
     }
 
-    /// Is the flag of an agent up?
+    /// Whether the agent's service is running.
     pub fn is_on(&self, name: &str) -> bool {
         self.path(&format!("{name}.on")).exists()
     }
@@ -152,8 +151,8 @@ impl Stage {
     }
 }
 
-/// By a process of its own: a child that another test starts meanwhile would have the file open for writing, and the kernel runs no
-/// such file.
+/// Writes an executable script from a separate process. Otherwise a child that another test forks could inherit the
+/// open file, and running the script would fail with ETXTBSY.
 pub fn write_script(path: &Path, text: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-c", "cat >\"$0\" && chmod 755 \"$0\""]).arg(path).stdin(Stdio::piped());
@@ -162,7 +161,7 @@ pub fn write_script(path: &Path, text: &str) {
     assert!(writer.wait().unwrap().success(), "{}", path.display());
 }
 
-/// A resource from its word, split at `::`.
+/// Creates a resource from its spelling in haresources.
 pub fn resource(word: &str, kind: ResourceKind) -> Resource {
     let arguments = word.split_once("::").map_or("", |(_, rest)| rest);
     let arguments = if arguments.is_empty() { Vec::new() } else { arguments.split("::").map(str::to_owned).collect() };
@@ -196,6 +195,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
     let settings = |g: &Group| GroupSettings {
         id: g.id,
         key: g.key.clone(),
+        label: None,
         nodes: vec![me.clone()],
         interfaces: vec![],
         probe: systole_core::Probing::On,
@@ -244,7 +244,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
     }
 }
 
-/// What scripts see under [`configuration`].
+/// Returns the script environment for [`configuration`].
 pub fn environment() -> crate::hands::agent::environment::Environment {
     crate::hands::agent::environment::Environment::new(&configuration(vec![]))
 }
@@ -271,7 +271,7 @@ impl Bench {
         Bench::of(&configuration(groups), around)
     }
 
-    /// One of two nodes; its addresses stay, or expire after [`LIFETIME_S`].
+    /// Creates the executor of one node in a pair. With `expire`, its addresses last [`LIFETIME_S`].
     pub fn one_of_two(groups: Vec<Vec<Resource>>, expire: bool) -> Bench {
         let mut configuration = configuration(groups);
         configuration.core.nodes.push(NodeName::new("beta").unwrap());
@@ -298,7 +298,7 @@ impl Bench {
         self.begin_with(group, kind, None)
     }
 
-    /// The same as a part of a planned move from or to another node.
+    /// Begins a job, as part of a switchover if `with` names a peer.
     pub fn begin_with(&mut self, group: usize, kind: JobKind, with: Option<&str>) -> JobId {
         self.jobs += 1;
         let id = JobId(self.jobs);
@@ -307,7 +307,7 @@ impl Bench {
         id
     }
 
-    /// The next end of a job; notes before it are kept.
+    /// Waits for the next job to finish, collecting other reports in `notes`.
     pub async fn next_done(&mut self) -> (JobId, Outcome) {
         loop {
             match self.reports.recv().await.unwrap() {
@@ -329,7 +329,7 @@ impl Bench {
         }
     }
 
-    /// A job from begin to end.
+    /// Runs a job to completion.
     pub async fn work(&mut self, group: usize, kind: JobKind) -> Outcome {
         let id = self.begin(group, kind);
         let (done, outcome) = self.next_done().await;
@@ -360,7 +360,7 @@ impl Bench {
     }
 }
 
-/// Mounts a file system there that answers nothing until the file is dropped.
+/// Mounts a file system that hangs until the returned file is dropped.
 pub fn hanging_disk(place: &std::path::Path) -> std::fs::File {
     let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
     let disk = disk.unwrap_or_else(|why| systole_lab::skip(format_args!("/dev/fuse cannot be opened: {why}")));

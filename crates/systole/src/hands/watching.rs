@@ -1,11 +1,10 @@
-//! Watching what runs: the death of a main process or a unit by kernel event or signal, a page that must be answered,
-//! and the `status` of everything else now and then. One task a group; it ends with the first failure.
-//! Not here: what follows from a failure (core), the questions themselves (question.rs, agent/).
+//! Monitors running services by exit events, health checks and periodic `status` calls. Each group has one task, which
+//! ends at the first failure. The core decides how to recover.
 
 mod question;
 mod server;
 
-pub use question::{Question, answer, status};
+pub use question::{HealthCheckError, Question, answer, status};
 
 use super::agent::process::{BURIAL, Turn};
 use super::agent::{Agent, Patience, State};
@@ -22,15 +21,31 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The first look after a start; it shows whether the question is one that this service answers.
+/// The delay before the first check after a start, which shows whether the check suits the service.
 const FIRST: Duration = Duration::from_secs(1);
-/// For the first answer after a start: the first pause between two questions, which doubles, and how long it is looked for.
+/// The initial backoff, and then the time limit, for polling a started service until its first response.
 const SOON: Duration = Duration::from_millis(1);
 const SOON_ENOUGH: Duration = Duration::from_secs(60);
-/// An answer that comes so much later than its deadline says that this machine did not run, not that the service hangs.
+/// A timeout that fires this late means that this node stalled, not that the service hangs.
 const STARVED: Duration = Duration::from_secs(1);
 
-/// Waits until a member of the group fails (a warm one, where the group is not held); gives its place and how, in a sentence. Never returns where nothing can.
+/// The reason why an agent's status does not count as running.
+#[derive(Debug, thiserror::Error)]
+enum StatusFault {
+    #[error("status reports that it is not running")]
+    NotRunning,
+    #[error("status reports that it is not running as the primary")]
+    NotPrimary,
+    #[error("status reports neither running nor stopped")]
+    Inconclusive,
+    #[error("the service has been {state} for {seconds} s, which Systole did not request")]
+    StuckInTransition { state: String, seconds: u64 },
+    #[error("{status}")]
+    Failed { status: String },
+}
+
+/// Waits until a member fails, and returns its index and the reason. A standby monitors only warm members. Never
+/// returns if nothing is monitored.
 pub async fn group(runner: &Arc<Runner>) -> (usize, String) {
     let mut members = JoinSet::new();
     let held = runner.is_held();
@@ -48,7 +63,7 @@ pub async fn group(runner: &Arc<Runner>) -> (usize, String) {
     loop {
         match members.join_next().await {
             Some(Ok(failed)) => return failed,
-            // One that broke sees nothing any more; the others go on.
+            // If one task panics, keep monitoring the other members.
             Some(Err(_)) => {}
             None => std::future::pending().await,
         }
@@ -58,11 +73,11 @@ pub async fn group(runner: &Arc<Runner>) -> (usize, String) {
 async fn member(runner: &Runner, at: usize, agent: &Agent) -> String {
     let blind = AtomicBool::new(false);
     let tell = |what: Option<What>| {
-        // Another question was given, or its page has answered.
+        // A unit without a process is still monitored if it has a custom or a working HTTP check.
         let asked = || agent.check().0.is_some() || runner.memory().answered.contains(&at);
         let what = what.filter(|what| *what != What::NotWatched || !asked());
         if what == Some(What::NotWatched) && !blind.swap(true, Relaxed) {
-            let why = "systemd calls it active, and no process shows whether it runs; it is not watched";
+            let why = "the unit has no process to monitor, so a failure would go unnoticed; add a `check=` for it";
             runner.note(Level::Warn, format!("{}: {why}", agent.word));
         }
         runner.is(at, agent, what);
@@ -76,13 +91,13 @@ async fn member(runner: &Runner, at: usize, agent: &Agent) -> String {
     format!("{}: {why}", agent.word)
 }
 
-/// Asks at once, and soon again until it has answered well: then it is known when it did. Nothing follows from its silence.
+/// Polls a started service to record the time of its first good response. Failures have no effect.
 async fn first_answer(runner: &Runner, at: usize, agent: &Agent) -> Infallible {
     let (begun, deadline) = (Instant::now(), agent.patience().deadline);
     let mut pause = SOON;
     while begun.elapsed() < SOON_ENOUGH {
         if let Some((question, _)) = runner.question(agent).await {
-            // A process more for every look is no good neighbour of a service that starts.
+            // Spawning a process every few milliseconds would slow the starting service.
             if matches!(question, Question::Program { .. }) {
                 pause = pause.max(FIRST);
             }
@@ -98,14 +113,14 @@ async fn first_answer(runner: &Runner, at: usize, agent: &Agent) -> Infallible {
     std::future::pending().await
 }
 
-/// The word of the agent on its state, at its interval. Never two at once: the group's turn sees to that.
+/// Polls the agent's status until it fails. The group's lock prevents overlapping calls.
 async fn ask_now_and_then(runner: &Runner, at: usize, agent: &Agent) -> String {
     let Some(period) = agent.interval().await else { return std::future::pending().await };
     let (mut pause, mut halfway) = (FIRST.min(period), None);
     // Every replica script has a `status`, so a primary that fails before its first answer has failed.
     if !agent.status_is_exact() && agent.copy.is_none() && !runner.memory().said.contains(&at) {
         if let Err(why) = first_word(runner, at, agent, period, &mut halfway).await {
-            return why;
+            return why.to_string();
         }
         pause = period;
     }
@@ -119,32 +134,36 @@ async fn ask_now_and_then(runner: &Runner, at: usize, agent: &Agent) -> String {
             runner.memory().says(at);
             continue;
         };
-        // Once more at once: a single answer may be an accident.
+        // Confirm the failure immediately, because it may be transient.
         if let Some(again) = look(runner, at, agent, &mut halfway).await {
-            return again;
+            return again.to_string();
         }
-        runner.note(Level::Warn, format!("{}: {why}; asked again it says that it runs", agent.word));
+        runner.note(Level::Warn, format!("{}: {why}; the repeated check passed", agent.word));
     }
 }
 
-/// Waits until it says that it runs. A script may know no status, or be slow to know, so its "stopped" proves nothing before that.
-/// One that said "running" after an earlier start gets as long as a start may take.
+/// Waits until a script reports running. Before that, "stopped" proves nothing, because its `status` may be missing or
+/// lag. A script that has reported running after an earlier start must do so within its start timeout.
 async fn first_word(
     runner: &Runner,
     at: usize,
     agent: &Agent,
     period: Duration,
     halfway: &mut Option<Instant>,
-) -> Result<(), String> {
+) -> Result<(), StatusFault> {
     let (begun, mut unwatched) = (Instant::now(), Once::default());
-    let limit = Some(agent.start_limit().await).filter(|_| runner.memory().ever_said.contains(&at));
+    let start_limit = agent.start_limit().await;
+    let limit = runner.memory().ever_said.contains(&at).then_some(start_limit);
     sleep(FIRST.min(period)).await;
     while let Some(why) = look(runner, at, agent, halfway).await {
-        runner.is(at, agent, Some(if limit.is_some() { What::Degraded(why.clone()) } else { What::NotWatched }));
+        runner.is(at, agent, Some(if limit.is_some() { What::Degraded(why.to_string()) } else { What::NotWatched }));
         if limit.is_none() && unwatched.begins() {
-            runner.note(Level::Warn, format!("{}: {why}; it is not watched before it says that it runs", agent.word));
+            runner.note(
+                Level::Warn,
+                format!("{}: {why}; it is not monitored until its status reports running", agent.word),
+            );
         }
-        // What never says whether it runs may do something else when it is asked.
+        // Calling an unimplemented `status` may have side effects.
         if !agent.answers() {
             agent.leave_alone();
             return std::future::pending().await;
@@ -158,18 +177,18 @@ async fn first_word(
     Ok(())
 }
 
-/// `None` when it runs, when nothing can be said because this machine did not run, or when it may be on its way: `halfway` is
-/// since when it has been.
-async fn look(runner: &Runner, at: usize, agent: &Agent, halfway: &mut Option<Instant>) -> Option<String> {
+/// Checks the status once. Returns `None` if the service runs, this node stalled, or a transition is still within its
+/// timeout. `halfway` tracks when that transition began.
+async fn look(runner: &Runner, at: usize, agent: &Agent, halfway: &mut Option<Instant>) -> Option<StatusFault> {
     let (from, limit) = (Instant::now(), agent.status_limit().await);
     let state = agent.status(&runner.turn).await;
-    // To an agent with exact words that is a fault.
+    // For an OCF agent this state is a failure, not a transition.
     if let State::Halfway(state) = &state
         && !agent.status_is_exact()
     {
         let since = halfway.get_or_insert(from).elapsed();
         runner.is(at, agent, Some(What::OnItsWay(state.clone())));
-        let why = || format!("it is {state} for {} s, and nobody here has asked for that", since.as_secs());
+        let why = || StatusFault::StuckInTransition { state: state.clone(), seconds: since.as_secs() };
         return (since >= limit).then(why);
     }
     *halfway = None;
@@ -178,17 +197,19 @@ async fn look(runner: &Runner, at: usize, agent: &Agent, halfway: &mut Option<In
         State::Degraded(why) => runner.is(at, agent, Some(What::Degraded(why))),
         State::Unknown(_) if from.elapsed() > limit + BURIAL + STARVED => {}
         State::Stopped if agent.copy.is_some() => {
-            return Some("its status says that it does not run as the primary".to_owned());
+            return Some(StatusFault::NotPrimary);
         }
-        State::Stopped => return Some("its status says that it does not run".to_owned()),
-        State::Mute => return Some("its status does not say whether it runs".to_owned()),
-        State::Unknown(why) | State::Halfway(why) | State::Absent(why) => return Some(why),
+        State::Stopped => return Some(StatusFault::NotRunning),
+        State::Mute => return Some(StatusFault::Inconclusive),
+        State::Unknown(why) | State::Halfway(why) | State::Absent(why) => {
+            return Some(StatusFault::Failed { status: why });
+        }
     }
     None
 }
 
-/// The page of a web server, or what the files say. Until a page that they do not name has been answered once on this node,
-/// nothing follows from its silence: it may be the wrong question.
+/// Runs the configured health check, or the default one for a web server, until it fails. The default check may not
+/// suit the service, so it counts only after it has passed once on this node.
 async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
     let Patience { period, deadline, settling } = agent.patience();
     let (begun, turn) = (Instant::now(), &runner.turn);
@@ -197,7 +218,7 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
     loop {
         sleep(pause).await;
         pause = period;
-        // None for now: what is asked may be known later, as when its settings are being edited.
+        // A check may become available later, for example once Apache's settings are readable again.
         let Some((question, counts)) = runner.question(agent).await else { continue };
         let fault = match question {
             Question::Server { at: address } => tokio::select! {
@@ -213,46 +234,47 @@ async fn question(runner: &Runner, at: usize, agent: &Agent) -> String {
         };
         if !counts && !runner.memory().answered.contains(&at) {
             if unwatched.begins() {
-                let text = format!("{}: {why}; its pages are not watched before one was answered", agent.word);
+                let text = format!("{}: {why}; HTTP monitoring starts after the first response", agent.word);
                 runner.note(Level::Warn, text);
             }
             continue;
         }
-        // A start that is undone before it could help is no try.
+        // Give a started service its grace period before failing it.
         if !well && begun.elapsed() < settling {
             pause = FIRST.min(period);
             continue;
         }
         if matches!(question, Question::Server { .. }) {
-            return why;
+            return why.to_string();
         }
         match ask(&question, deadline, turn).await {
-            Some(again) => return format!("{again}, twice"),
-            None => runner.note(Level::Warn, format!("{}: {why}; asked again it answers", agent.word)),
+            Some(again) => return format!("{again} (2 checks in a row)"),
+            None => runner.note(Level::Warn, format!("{}: {why}; the repeated check passed", agent.word)),
         }
     }
 }
 
-/// Shows a web server as degraded while it keeps a question waiting for long. It may only be busy, so nothing else follows.
+/// Shows a web server as degraded while a check is slow. It may only be busy, so it is not restarted.
 async fn show_silence(runner: &Runner, at: usize, agent: &Agent, question: &Question) -> Infallible {
     let slow = server::SLOW.get();
     sleep(slow).await;
-    let why = format!("no answer from {question} for more than {} s; look at its load and its log", slow.as_secs());
+    let why =
+        format!("no answer from {question} for more than {} s; check the web server's load and log", slow.as_secs());
     let has_answered = runner.memory().answered.contains(&at);
     let _shown = has_answered.then(|| runner.under_way(at, agent, What::Degraded(why)));
     std::future::pending().await
 }
 
-/// `None`: answered well, or this machine did not run.
-pub async fn ask(question: &Question, deadline: Duration, turn: &Turn) -> Option<String> {
+/// Runs a health check once. Returns `None` if it passed or this node stalled.
+pub async fn ask(question: &Question, deadline: Duration, turn: &Turn) -> Option<HealthCheckError> {
     if matches!(question, Question::Program { .. }) {
-        // It has a deadline of its own, which begins when it is the group's turn.
+        // A program has its own timeout, which starts once it has the group's lock.
         return question.ask(deadline, turn).await.err();
     }
     let from = Instant::now();
     match timeout(deadline, question.ask(deadline, turn)).await {
         Ok(answer) => answer.err(),
         Err(_) if from.elapsed() > deadline + STARVED => None,
-        Err(_) => Some(format!("no answer from {question} within {deadline:?}")),
+        Err(_) => Some(HealthCheckError::Timeout { target: question.to_string(), after: deadline }),
     }
 }

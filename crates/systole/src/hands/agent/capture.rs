@@ -1,5 +1,4 @@
-//! What a process printed, never more than 64 KiB of it: the first half and the last half.
-//! Not here: reading it.
+//! Bounded capture of a process's output: the first 32 KiB and the last 32 KiB.
 
 use std::collections::VecDeque;
 
@@ -13,7 +12,7 @@ const TAIL_CHARS: usize = 300;
 const END_CHARS: usize = 150;
 const GAP: &str = " ... ";
 
-/// Bounded output: the head, because a status word may stand there, and the tail, because errors come last.
+/// Captured output. The head is kept because it may hold the status, and the tail because errors come last.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Capture {
     head: Vec<u8>,
@@ -22,7 +21,7 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Takes more output; what no longer fits is forgotten from the middle.
+    /// Appends output, dropping bytes from the middle once the buffer is full.
     pub fn push(&mut self, bytes: &[u8]) {
         let room = HALF.saturating_sub(self.head.len()).min(bytes.len());
         let (first, rest) = bytes.split_at(room);
@@ -33,18 +32,18 @@ impl Capture {
         self.skipped = self.skipped.saturating_add(excess as u64);
     }
 
-    /// Everything kept, as text; bytes that are no UTF-8 become the replacement character.
+    /// Returns all captured output, with invalid UTF-8 replaced.
     pub fn text(&self) -> String {
         let (a, b) = self.tail.as_slices();
         let mut text = String::from_utf8_lossy(&self.head).into_owned();
         if self.skipped > 0 {
-            text.push_str(&format!("\n[{} bytes left out]\n", self.skipped));
+            text.push_str(&format!("\n[{} bytes omitted]\n", self.skipped));
         }
         text.push_str(&String::from_utf8_lossy(&[a, b].concat()));
         text
     }
 
-    /// The last lines, made fit for one line of a log; empty when nothing was printed.
+    /// Returns the last lines as one sanitised log line, which is empty if there was no output.
     pub fn last_lines(&self) -> String {
         let text = self.text();
         let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
@@ -57,7 +56,7 @@ impl Capture {
         clean.into_iter().collect()
     }
 
-    /// `: last lines`, or nothing: the end of an error message.
+    /// Returns `: last lines` to append to an error message, or an empty string.
     pub fn said(&self) -> String {
         let lines = self.last_lines();
         if lines.is_empty() { lines } else { format!(": {lines}") }

@@ -1,23 +1,22 @@
-//! The environment of every script, made from the configuration and nothing else.
-//! Not here: what only OCF agents see.
+//! The environment of resource scripts, built from the configuration alone. ocf.rs adds the OCF variables.
 
 use std::path::{Path, PathBuf};
 use systole_config::Configuration;
 use systole_core::Failback;
 
-/// Where programs are looked for by scripts.
+/// The `PATH` of scripts.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Root of the OCF agents on every distribution that has them.
 pub const OCF_ROOT: &str = "/usr/lib/ocf";
 
-/// Names and values, each name once.
+/// Environment variables with unique names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Environment(Vec<(String, String)>);
 
 impl Environment {
-    /// What scripts see under this configuration. Recorded directives go first, so the names that the contract
-    /// fixes win over a directive or `env` line of the same name.
+    /// Builds the environment for `configuration`. Directives are set first, so that the variables of Heartbeat's
+    /// script interface override a directive or `env` line of the same name.
     pub fn new(configuration: &Configuration) -> Environment {
         let mut all = Environment(Vec::new());
         for (name, value) in &configuration.environment {
@@ -34,7 +33,7 @@ impl Environment {
         all.set("HA_RCDIR", &format!("{directory}/rc.d"));
         all.set("HA_RESOURCEDIR", &format!("{directory}/resource.d"));
         all.set("HA_DATEFMT", "%Y/%m/%d_%T ");
-        // Scripts write there with `>>`, so the names must stand for something.
+        // Scripts append to these files with `>>`, so the variables must not be empty.
         let file = |file: &Option<PathBuf>| file.as_deref().unwrap_or(Path::new("/dev/null")).display().to_string();
         all.set("HA_LOGFILE", &file(&logging.logfile));
         all.set("HA_DEBUGLOG", &file(&logging.debugfile));
@@ -47,7 +46,7 @@ impl Environment {
         all
     }
 
-    /// Sets a value; a name that the system cannot carry is left out.
+    /// Sets a variable, unless its name or value is invalid in an environment.
     fn set(&mut self, name: &str, value: &str) {
         if name.contains(['=', '\0']) || value.contains('\0') {
             return;
@@ -58,11 +57,12 @@ impl Environment {
         }
     }
 
+    /// Returns the variables as name and value.
     pub fn pairs(&self) -> &[(String, String)] {
         &self.0
     }
 
-    /// The same with more.
+    /// Returns a copy with additional variables.
     #[must_use]
     pub fn with(&self, more: impl IntoIterator<Item = (String, String)>) -> Environment {
         let mut all = self.clone();

@@ -1,15 +1,14 @@
-//! How long each operation of a service may take, according to the configuration, the agent itself, or its
-//! kind.
-//! Not here: what follows when it takes longer.
+//! Timeouts for the start, stop and status actions of a service.
 
 use super::{Action, Agent, Failure, Kind};
 use std::time::Duration;
 
-/// What systemd runs it also ends, by the settings of the unit.
+/// Effectively no timeout: systemd enforces the unit's own.
 const OTHERS_END_IT: Duration = Duration::from_secs(365 * 24 * 3600);
-/// As long as systemd gives a service that says nothing about it.
+/// The timeout for Apache, equal to systemd's default for a service.
 const WEB_SERVER: Duration = Duration::from_secs(90);
 
+/// The timeout of each action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub start: Duration,
@@ -18,7 +17,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// Those of a script, which tells nobody what it needs: a data base may have to mend itself after a crash.
+    /// Returns the timeouts for a script. They are long because a database may need crash recovery.
     fn default() -> Self {
         let seconds = Duration::from_secs;
         Limits { start: seconds(600), stop: seconds(600), monitor: seconds(20) }
@@ -47,7 +46,8 @@ impl Limits {
 }
 
 impl Agent {
-    /// What the files say of it, else what its metadata say, else what the files say of all, else what is usual.
+    /// Returns the effective timeouts. In order of precedence: the service's settings, its OCF metadata, the settings
+    /// for all services, and the defaults for its kind.
     pub(super) async fn limits(&self) -> Limits {
         let given = self.limits.unwrap_or_else(|| Limits::usual(&self.kind));
         let usual = given.overruled(self.usual.start, self.usual.stop, self.usual.timeout);
@@ -58,26 +58,27 @@ impl Agent {
         stated.overruled(self.own.start, self.own.stop, self.own.timeout)
     }
 
-    /// The time between two checks that the files give it, if any.
+    /// Returns the configured interval between health checks, if any.
     pub fn configured_period(&self) -> Option<Duration> {
         super::period(self.own.monitor.or(self.usual.monitor))
     }
 
-    /// The start timeout that the files give it, if any.
+    /// Returns the configured start timeout, if any.
     pub fn configured_start_limit(&self) -> Option<Duration> {
         self.own.start.or(self.usual.start)
     }
 
+    /// Returns the effective start timeout.
     pub async fn start_limit(&self) -> Duration {
         self.limits().await.start
     }
 
-    /// A limit of ours has ended the action, so the failure says how to raise that limit.
+    /// Adds advice on raising the timeout to the failure of an action that timed out.
     pub(super) async fn late(&self, action: Action, why: Failure) -> Failure {
         let (name, word) = (self.word.split("::").next().unwrap_or_default(), action.word());
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
         Failure::from(format!(
-            "{why}; if it needs longer, write below its line in haresources: #@ {name}: {word}={more}s"
+            "{why}; to raise the timeout, add below the group in haresources: #@ {name}: {word}={more}s"
         ))
     }
 }

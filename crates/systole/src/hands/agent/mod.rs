@@ -1,5 +1,5 @@
-//! One resource that is run by something else than us: a script, an OCF agent, a systemd unit; and Apache.
-//! Here is what all kinds have in common. Not here: order within a group, retries, addresses, mail.
+//! A common interface to the four kinds of service: scripts, OCF agents, systemd units and the built-in Apache driver.
+//! The executor handles ordering and retries.
 
 pub mod capture;
 pub mod environment;
@@ -32,10 +32,10 @@ use tokio::time::Instant;
 
 pub use trust::trusted;
 
-/// Words by which a web server is known.
+/// Names that identify a service as a web server.
 const WEB: [&str; 5] = ["apache", "httpd", "nginx", "lighttpd", "caddy"];
 
-/// How a page is watched: how often it is asked for, how long an answer may take, and how long after a start the first good one.
+/// The interval and timeout of a health check, and the grace period after a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
     pub period: Duration,
@@ -43,30 +43,29 @@ pub struct Patience {
     pub settling: Duration,
 }
 
-/// Between two checks, unless the agent's metadata says otherwise.
+/// The default interval between health checks. OCF metadata can override it.
 const PERIOD: Duration = Duration::from_secs(10);
-/// What hangs hears no TERM, and its clients wait.
+/// The stop timeout for a failed service. It is short because a hung process ignores SIGTERM while clients wait.
 const FAILED_STOP: Duration = Duration::from_secs(3);
-/// A page that takes longer is no page.
+/// The default timeout of a health check.
 const PAGE_LIMIT: Duration = Duration::from_secs(5);
-/// The time that a started service has for its first good answer, unless the configuration gives it
-/// more.
+/// The default grace period in which a started service must pass its first health check.
 const SETTLING: Duration = Duration::from_secs(10);
 
-/// What `status` found.
+/// The result of a service's `status` action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum State {
     Running,
-    /// It runs, and says that something is wrong with it.
+    /// The service is running, but reports a problem.
     Degraded(String),
     Stopped,
-    /// It was asked, and its answer proves nothing.
+    /// The status reports neither running nor stopped.
     Mute,
-    /// On its way up or down, half there, or failed: something of it runs.
+    /// The service is starting, stopping, partly present or failed. Some of it may be running.
     Halfway(String),
-    /// It could not be asked, or did not answer in time; says why.
+    /// The status action failed or timed out, for the given reason.
     Unknown(String),
-    /// What would run it is not there; says what is missing.
+    /// The script or agent is missing or may not be run, for the given reason.
     Absent(String),
 }
 
@@ -74,9 +73,9 @@ pub enum State {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
 pub struct Failure {
-    /// A sentence for people that begins after the resource's name.
+    /// The message, to be printed after the resource's name.
     pub why: String,
-    /// Its process was killed from outside, by the OOM killer or a script. That proves nothing against the service.
+    /// Whether the action was killed from outside, for example by the OOM killer. That is not the service's fault.
     pub killed: bool,
 }
 
@@ -87,14 +86,14 @@ impl From<String> for Failure {
 }
 
 impl Failure {
-    /// It did not come to an end of its own.
+    /// Describes an action that could not be run to completion.
     pub fn of(action: Action, why: &CallError) -> Failure {
         let killed = matches!(why, CallError::Ended { status, .. } if process::was_killed(*status));
         Failure { why: format!("{} failed: {why}", action.word()), killed }
     }
 }
 
-/// Actions by their names on a command line.
+/// An action that an agent performs on its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     Start,
@@ -103,6 +102,7 @@ pub enum Action {
 }
 
 impl Action {
+    /// Returns the action as a script argument.
     pub fn word(self) -> &'static str {
         match self {
             Action::Start => "start",
@@ -120,7 +120,7 @@ impl Action {
     }
 }
 
-/// What one start left: lines worth a debug log and a process group to end when a later stop fails.
+/// The result of a successful action: output for the debug log, and a process group to kill if a later stop fails.
 #[derive(Debug, Default)]
 pub struct Started {
     pub said: String,
@@ -130,16 +130,16 @@ pub struct Started {
 /// A resource and how to run it.
 #[derive(Debug)]
 pub struct Agent {
-    /// As written in haresources.
+    /// The resource as written in haresources.
     pub word: String,
     kind: Kind,
-    /// Others than are usual for its kind.
+    /// Timeouts that replace the defaults for this kind of agent.
     limits: Option<Limits>,
-    /// What the files say of this one; goes before everything.
+    /// The settings for this service, which take precedence.
     own: Watching,
-    /// What they say of all.
+    /// The settings for all services.
     usual: Watching,
-    /// Where its data have a copy on each node.
+    /// The local replica, if the service's data is replicated.
     pub copy: Option<Half>,
     seen_stopped: AtomicBool,
 }
@@ -153,7 +153,7 @@ enum Kind {
 }
 
 impl Agent {
-    /// `None` for the kinds that are no agents: addresses and mail.
+    /// Creates the agent for a resource. Returns `None` for addresses and `MailTo`.
     pub fn new(resource: &Resource, group: &str, environment: &Arc<Environment>, bus: &systemd::Bus) -> Option<Agent> {
         let environment = Arc::clone(environment);
         let script = |path: &std::path::PathBuf, arguments: &[String], contract| {
@@ -183,8 +183,8 @@ impl Agent {
         })
     }
 
-    /// `usual`: what the configuration says of all services. `retries`: how often its group may fail here, which includes restarts
-    /// by systemd. `limits` replace those that are usual for its kind.
+    /// Applies the settings for all services (`usual`), the group's failure limit, which also counts restarts by
+    /// systemd, and optional replacements for the default timeouts.
     #[must_use]
     pub fn configured(mut self, usual: &Watching, retries: Retries, limits: Option<Limits>) -> Agent {
         if let Kind::Systemd(unit) = &mut self.kind {
@@ -193,7 +193,7 @@ impl Agent {
         Agent { usual: usual.clone(), limits, ..self }
     }
 
-    /// What can be learnt before it is needed (metadata, Apache's settings), so that a takeover need not wait.
+    /// Preloads OCF metadata or Apache's settings, so that a failover need not wait for them.
     pub async fn prepare(&self) {
         match &self.kind {
             Kind::Ocf(ocf) => ocf.prepare().await,
@@ -202,12 +202,12 @@ impl Agent {
         }
     }
 
-    /// Whether a standard binds its word on its state as it binds its exit codes.
+    /// Whether a standard (OCF) defines the meaning of the agent's status.
     pub fn status_is_exact(&self) -> bool {
         matches!(self.kind, Kind::Ocf(_))
     }
 
-    /// Whether its word on its state is worth anything: it has spoken of it before, or a standard binds it.
+    /// Whether the status is meaningful. A script must have reported running or stopped at least once.
     pub fn answers(&self) -> bool {
         match &self.kind {
             Kind::Script(script) => script.answers(),
@@ -215,20 +215,20 @@ impl Agent {
         }
     }
 
-    /// It does not say whether it runs: it is asked no more.
+    /// Stops calling `status` on a script that does not implement it.
     pub fn leave_alone(&self) {
         if let Kind::Script(script) = &self.kind {
             script.leave_alone();
         }
     }
 
-    /// Whether a successful start has shown by itself that it runs. A unit may also run once and be done.
+    /// Whether a successful start needs no verification. A oneshot unit is inactive after a successful start.
     pub fn proves_its_start(&self) -> bool {
         matches!(self.kind, Kind::Apache(_) | Kind::Systemd(_))
     }
 
-    /// Its start has ended well, and nothing came of it. Only a script leaves that open; where the files name another question,
-    /// its word does not count.
+    /// Whether a script's start succeeded but left nothing running. Always false if a custom health check replaces the
+    /// script's status.
     pub async fn came_to_nothing(&self, turn: &Turn) -> bool {
         let counts = self.is_watched() && matches!(self.own.check, None | Some(Check::Unit));
         match &self.kind {
@@ -237,7 +237,7 @@ impl Agent {
         }
     }
 
-    /// What is run for an action, for the log.
+    /// Returns the command line of an action, for the log.
     pub fn command(&self, action: Action) -> String {
         match &self.kind {
             Kind::Script(script) => {
@@ -248,7 +248,8 @@ impl Agent {
         }
     }
 
-    /// Waits until its main process or its unit has ended, by event; for ever where that cannot be seen. `tell` is told how it is.
+    /// Waits until the main process or unit exits, and returns the reason. Never returns for scripts and OCF agents. A
+    /// unit's state changes go to `tell`.
     pub async fn ended(&self, tell: systemd::Tell<'_>) -> String {
         match &self.kind {
             Kind::Apache(apache) => apache.ended().await,
@@ -257,17 +258,17 @@ impl Agent {
         }
     }
 
-    /// It runs on every node that may take its group.
+    /// Whether the service also runs on the standby nodes.
     pub fn is_warm(&self) -> bool {
         self.own.warm == Some(true)
     }
 
-    /// `monitor off` was not said.
+    /// Whether the service is monitored, as it is unless `monitor off` is set.
     pub fn is_watched(&self) -> bool {
         self.own.monitor.or(self.usual.monitor) != Some(Monitor::Off)
     }
 
-    /// How often its state is asked for; `None` where its end is an event, or where something else is asked.
+    /// Returns the interval for polling `status`, or `None` if exit events or a custom health check replace polling.
     pub async fn interval(&self) -> Option<Duration> {
         if !matches!(self.own.check, None | Some(Check::Unit)) {
             return None;
@@ -280,29 +281,30 @@ impl Agent {
         Some(period(self.own.monitor).or(stated).or(period(self.usual.monitor)).unwrap_or(PERIOD))
     }
 
-    /// What the files ask for in the place of what is usual, and what the answer must be.
+    /// Returns the custom health check and its expected response, if configured.
     pub fn check(&self) -> (Option<&Check>, Option<&Expect>) {
         (self.own.check.as_ref(), self.own.expect.as_ref())
     }
 
-    /// What cannot be stopped counts as stopped.
+    /// Whether a failed stop is treated as a success.
     pub fn ignores_failed_stops(&self) -> bool {
         self.own.stop_fail.or(self.usual.stop_fail) == Some(StopFail::Ignore)
     }
 
-    /// How long its word on its state may take.
+    /// Returns the timeout of the status action.
     pub async fn status_limit(&self) -> Duration {
         self.limits().await.monitor
     }
 
-    /// How its page is watched, if it has one.
+    /// Returns the timing of the service's health check.
     pub fn patience(&self) -> Patience {
         let monitor = self.own.monitor.or(self.usual.monitor);
         let deadline = self.own.timeout.or(self.usual.timeout).unwrap_or(PAGE_LIMIT);
         Patience { period: period(monitor).unwrap_or(PERIOD), deadline, settling: self.own.start.unwrap_or(SETTLING) }
     }
 
-    /// Where it answers by its own settings, and otherwise by its name: the address, if it is bound to one, and the port.
+    /// Returns a web server's bind address, if it has a specific one, and its port. They come from Apache's
+    /// configuration, or are guessed from the service's name.
     pub async fn web(&self) -> Option<(Option<IpAddr>, u16)> {
         if let Kind::Apache(apache) = &self.kind {
             let address = apache.listen().await?;
@@ -312,16 +314,17 @@ impl Agent {
         WEB.iter().any(|name| self.word.contains(name)).then_some((None, 80))
     }
 
-    /// How long a stop of what has failed may take before force, where force is ours to use.
+    /// Returns the shorter stop timeout that applies after a failure, if Systole can kill the service itself.
     pub fn patience_with_the_failed(&self) -> Option<Duration> {
         matches!(self.kind, Kind::Apache(_)).then_some(FAILED_STOP)
     }
 
-    /// How long a stop may be tried.
+    /// Returns the total timeout for all stop attempts.
     pub async fn stop_limit(&self) -> Duration {
         self.limits().await.stop
     }
 
+    /// Queries the service's state, and passes it on to its replica, if any.
     pub async fn status(&self, turn: &Turn) -> State {
         let limits = self.limits().await;
         let state = match &self.kind {
@@ -342,13 +345,15 @@ impl Agent {
         !matches!(self.kind, Kind::Script(_)) || self.seen_stopped.load(Relaxed)
     }
 
+    /// Starts the service.
+    ///
     /// # Errors
-    /// When the agent says so, cannot be run, or does not end in time.
+    /// Fails if the agent reports failure, cannot be run or times out.
     pub async fn start(&self, turn: &Turn) -> Result<Started, Failure> {
         self.act(Action::Start, self.limits().await, turn).await
     }
 
-    /// One attempt of at most `within`.
+    /// Makes one attempt to stop the service, with the timeout `within`.
     pub async fn stop(&self, within: Duration, turn: &Turn) -> Result<Started, Failure> {
         self.act(Action::Stop, Limits { stop: within, ..self.limits().await }, turn).await
     }

@@ -1,5 +1,4 @@
-//! OCF agents: `/usr/lib/ocf/resource.d/PROVIDER/AGENT start|stop|monitor`, parameters in the environment.
-//! Not here: comparing its arguments with its parameters (ctl/ocf.rs).
+//! OCF agents: runs `/usr/lib/ocf/resource.d/PROVIDER/AGENT start|stop|monitor` with parameters in the environment.
 
 use super::environment::{Environment, OCF_ROOT};
 use super::process::{Call, CallError, Finished, Turn, exit_words};
@@ -12,11 +11,11 @@ use systole_config::Resource;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// Reading the metadata may take this long; they all state 5 s themselves.
+/// The timeout of `meta-data`. The standard agents all declare 5 s.
 const METADATA_LIMIT: Duration = Duration::from_secs(5);
-/// The pause before another try where that failed, as on a machine that is still booting.
+/// The delay before retrying `meta-data`, which may fail while the node is booting.
 const METADATA_AGAIN: Duration = Duration::from_secs(60);
-/// How often most of them want to be asked.
+/// The monitor interval that most agents declare.
 const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One agent with its parameters.
@@ -24,11 +23,12 @@ const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Ocf {
     path: PathBuf,
     environment: Environment,
-    /// An error if an argument is no `name=value`.
-    arguments: Result<(), String>,
-    /// As last read, and when; nothing where the agent could not be asked.
+    /// An error if an argument is not `name=value`.
+    arguments: Result<(), InvalidOcfArgument>,
+    /// The cached metadata and when it was read. The inner `None` means that the agent could not be run.
     stated: Mutex<Option<(Option<Stated>, Instant)>>,
-    /// It was started here, or found running. Some agents answer "not running" to every first look, and look only later.
+    /// Whether the resource was started here or found running. Some agents report "not running" to every initial probe,
+    /// and only check in a recurring monitor.
     runs: AtomicBool,
 }
 
@@ -40,7 +40,7 @@ pub struct Parameter {
     pub required: bool,
 }
 
-/// Timeouts stated in the metadata, and how often it wants to be asked.
+/// The timeouts and the monitor interval that the metadata declares.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 struct Stated {
     start: Option<Duration>,
@@ -49,7 +49,15 @@ struct Stated {
     interval: Option<Duration>,
 }
 
+/// An argument in haresources that is not `name=value`.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("the argument {argument:?} must have the form name=value")]
+pub struct InvalidOcfArgument {
+    argument: String,
+}
+
 impl Ocf {
+    /// Creates the agent, with the resource's arguments as `OCF_RESKEY_` variables.
     pub fn new(provider: &str, agent: &str, resource: &Resource, group: &str, base: Arc<Environment>) -> Ocf {
         let parameter = |argument: &String| {
             let (name, value) = argument.split_once('=')?;
@@ -67,7 +75,7 @@ impl Ocf {
         Ocf {
             path: [OCF_ROOT, "resource.d", provider, agent].iter().collect(),
             environment: base.with(fixed.chain(resource.arguments.iter().filter_map(parameter))),
-            arguments: bad.map_or(Ok(()), |bad| Err(format!("the argument {bad:?} must have the form name=value"))),
+            arguments: bad.map_or(Ok(()), |bad| Err(InvalidOcfArgument { argument: bad.clone() })),
             stated: Mutex::default(),
             runs: AtomicBool::new(false),
         }
@@ -86,24 +94,24 @@ impl Ocf {
         known.and_then(|(stated, _)| stated).unwrap_or_default()
     }
 
-    /// The agent's own timeouts, `usual` where it states none.
+    /// Returns the agent's declared timeouts, falling back to `usual`.
     pub async fn limits(&self, usual: Limits) -> Limits {
         let stated = self.stated().await;
         usual.overruled(stated.start, stated.stop, stated.monitor)
     }
 
-    /// How often it wants to be asked, if it says so.
+    /// Returns the agent's declared monitor interval, if any.
     pub async fn interval(&self) -> Option<Duration> {
         self.stated().await.interval
     }
 
     async fn read_metadata(&self) -> Option<Stated> {
-        // A turn of its own: metadata say nothing of a group's state, so they need not wait for it.
+        // Metadata does not depend on the group's state, so do not wait for the group's lock.
         let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &Turn::default()).await.ok()?;
         Some(if finished.status.success() { timeouts(&finished.output.text()) } else { Stated::default() })
     }
 
-    /// Empty if the agent lists none, or cannot be asked.
+    /// Returns the declared parameters, or none if the metadata cannot be read.
     pub async fn parameters(&self) -> Vec<Parameter> {
         let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &Turn::default()).await;
         let finished = finished.ok().filter(|finished| finished.status.success());
@@ -123,11 +131,16 @@ impl Ocf {
         Call { program: self.path.clone(), arguments: vec![action.into()], environment, deadline }.run(turn).await
     }
 
-    /// `monitor`: 0 and 8 (promoted) run, 190 and 191 as well, but not as they should; 7 is stopped; 5 and 6 (not installed,
-    /// not configured) cannot run here; what else it says, a stop has to settle. What has run, and cannot be asked because a tool of
-    /// the agent is gone, runs on: taken for stopped, its disk would be mounted on two nodes.
+    /// Runs `monitor` and interprets its exit code:
+    ///
+    /// - 0 and 8 (promoted): running.
+    /// - 190 and 191: degraded.
+    /// - 7: stopped.
+    /// - 5 and 6 (not installed, not configured): stopped, unless the resource was running. Then it is degraded,
+    ///   because treating it as stopped could mount its disk on two nodes.
+    /// - Anything else: failed, and needs a stop.
     pub async fn status(&self, limits: &Limits, turn: &Turn) -> State {
-        // A first look has none.
+        // An interval of zero marks an initial probe.
         let again = self.runs.load(Relaxed);
         let interval = if again { self.interval().await.unwrap_or(USUAL_INTERVAL) } else { Duration::ZERO };
         let finished = match self.run("monitor", limits.monitor, interval, turn).await {
@@ -135,7 +148,7 @@ impl Ocf {
             Err(error) if error.is_absent() => return State::Absent(error.to_string()),
             Err(error) => return State::Unknown(format!("monitor failed: {error}")),
         };
-        let words = || format!("monitor gave {}{}", exit_words(finished.status), finished.output.said());
+        let words = || format!("monitor ended with {}{}", exit_words(finished.status), finished.output.said());
         let state = match finished.status.code() {
             Some(0 | 8) => State::Running,
             Some(190 | 191) => State::Degraded(words()),
@@ -147,24 +160,27 @@ impl Ocf {
         state
     }
 
+    /// Returns the agent's executable.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What it says of its settings and of the tools that it needs. An agent may know no such question (3).
+    /// Runs `validate-all`, which checks the parameters and required tools. Exit code 3 (unimplemented) passes.
     ///
     /// # Errors
-    /// Why a start would fail.
-    pub async fn validate(&self, deadline: Duration) -> Result<(), String> {
+    /// Returns the reason why a start would fail.
+    pub async fn validate(&self, deadline: Duration) -> Result<(), startable::PreflightError> {
         self.arguments.clone()?;
         let answer = self.run("validate-all", deadline, Duration::ZERO, &Turn::default()).await;
         startable::judge(&format!("{} validate-all", self.path.display()), answer, |code| matches!(code, 0 | 3 | 7 | 8))
     }
 
+    /// Starts or stops the resource.
+    ///
     /// # Errors
-    /// When the agent says so, cannot be run, or does not end in time.
+    /// Fails if the agent reports failure, cannot be run or times out.
     pub async fn act(&self, action: Action, limits: &Limits, turn: &Turn) -> Result<Started, Failure> {
-        self.arguments.clone()?;
+        self.arguments.clone().map_err(|error| Failure::from(error.to_string()))?;
         let finished = self.run(action.word(), action.limit(limits), Duration::ZERO, turn).await;
         let done = judge(action, finished.map_err(|why| Failure::of(action, &why))?)?;
         self.runs.store(action == Action::Start, Relaxed);
@@ -218,7 +234,7 @@ fn attribute<'a>(tag: &'a str, name: &str) -> Option<&'a str> {
     rest.get(1..)?.split(quote).next()
 }
 
-/// `20`, `20s`, `500ms`, `2m`, `2min`, `1h`; zero and nonsense are none.
+/// Parses `20`, `20s`, `500ms`, `2m`, `2min` or `1h`. Returns `None` for zero or invalid text.
 fn duration(text: &str) -> Option<Duration> {
     let text = text.trim();
     let unit_at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

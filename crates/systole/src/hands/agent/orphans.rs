@@ -1,5 +1,5 @@
-//! Agents that ran when this program was killed. The next life of it ends them: a start would run beside the one before, and one of
-//! the two would find its place taken. Not here: what starts have left on purpose (family.rs).
+//! Kills agent processes that survived a killed daemon. Otherwise a new start would run beside the old one, and one of
+//! them would fail. Daemons that a completed start left running are not affected.
 
 use crate::machine::family;
 use crate::machine::family::Kin;
@@ -7,19 +7,19 @@ use rustix::process::{Pid, Signal};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// In the run directory: a file for each that runs, called by its process id, with the moment of its start.
+/// A subdirectory of the run directory with one file per running agent, named by pid and holding its start time.
 const PLACE: &str = "agents";
 
 static RUNNING: OnceLock<PathBuf> = OnceLock::new();
 
-/// Ends those of the life before, and from now on notes those of this one.
+/// Kills the agents of the previous incarnation, and starts recording those of this one.
 pub fn end(run_dir: &Path) {
     if RUNNING.get().is_some() {
-        // What is noted there runs in this life.
+        // The recorded agents belong to this incarnation.
         return;
     }
     let place = run_dir.join(PLACE);
-    // Without that place nothing is noted, and nothing else is lost.
+    // If this fails, agents still run but are not recorded.
     let _ = std::fs::create_dir(&place);
     end_noted(&place);
     let _ = RUNNING.set(place);
@@ -36,11 +36,12 @@ fn end_noted(place: &Path) {
     }
 }
 
-/// Written down for as long as this value lives.
+/// The record of a running agent, removed on drop.
 #[derive(Debug)]
 pub struct Noted(Option<PathBuf>);
 
 impl Noted {
+    /// Records the leader of a process group. Errors are ignored.
     pub fn new(leader: Option<Pid>) -> Noted {
         let file = RUNNING.get().zip(leader.and_then(|pid| Kin::of(pid.as_raw_pid()))).and_then(|(place, kin)| {
             let file = place.join(kin.pid.to_string());
@@ -68,7 +69,7 @@ mod tests {
     #[test]
     fn what_a_killed_life_was_running_is_ended_and_nobody_else() {
         let room = tempfile::tempdir().unwrap();
-        // What is left of a test that fails must not hold the output that others wait for.
+        // A process left by a failed test must not keep the test runner's output open.
         let mut sleep = Command::new("sleep");
         sleep.arg("1000").process_group(0).stdout(Stdio::null()).stderr(Stdio::null());
         let mut sleepers = [(); 2].map(|()| sleep.spawn().unwrap());

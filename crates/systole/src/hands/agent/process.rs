@@ -1,9 +1,8 @@
-//! One run of an agent: its own process group, an environment from scratch, a deadline, bounded output.
-//! Not here: what the answer of an agent means.
+//! Runs a program in its own process group, with a clean environment, a timeout and bounded output.
 //!
-//! The process is attended by a task of its own. The caller may lose interest at any moment, when a newer job
-//! comes. The task then kills the whole family and keeps the group's turn until it is dead. So the next job
-//! never runs beside the remains of the last one.
+//! A separate task supervises each process, because a newer job may cancel the caller at any time. The task then kills
+//! the process and its descendants, and holds the group's lock until they have exited. So the next job never overlaps
+//! with the previous one.
 
 use crate::hands::agent::capture::Capture;
 use crate::hands::agent::environment::PATH;
@@ -25,17 +24,17 @@ use tokio::process::{Child, Command};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 
-/// How long the dead may take to die after KILL; only a process stuck in the kernel needs more.
+/// How long to wait for an exit after SIGKILL. Only a process stuck in the kernel takes longer.
 pub const BURIAL: Duration = Duration::from_secs(5);
-/// Between two tries to start a process where there was no room for one.
+/// The delay before retrying a spawn that failed for lack of resources.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The right to run something for one group; at most one process of a group is under way.
+/// A lock that lets only one agent process of a group run at a time.
 #[derive(Debug, Clone, Default)]
 pub struct Turn(Arc<Mutex<()>>);
 
 impl Turn {
-    /// Waits until nothing of this group is under way any more.
+    /// Waits until no agent process of the group is running.
     pub async fn wait(&self) {
         drop(self.0.lock().await);
     }
@@ -44,14 +43,14 @@ impl Turn {
 /// Receives the output of a process in pieces, while it runs.
 pub type Tap = Box<dyn FnMut(&[u8]) + Send>;
 
-/// What to run.
+/// A program to run, with its arguments, environment and timeout.
 #[derive(Debug, Clone)]
 pub struct Call {
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     /// The whole environment; nothing is inherited.
     pub environment: Vec<(String, String)>,
-    /// After it the process is killed with its whole group.
+    /// The timeout after which the whole process group is killed.
     pub deadline: Duration,
 }
 
@@ -60,25 +59,41 @@ pub struct Call {
 pub struct Finished {
     pub status: ExitStatus,
     pub output: Capture,
-    /// Processes of its group that live on (a daemon it started, for instance).
+    /// Surviving members of the process group, such as a daemon that the program started.
     pub left: Option<Leftover>,
 }
 
-/// Why there is no [`Finished`].
+/// The reason why a program did not run to completion.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     #[error("cannot run {program}: {error}")]
     Spawn { program: String, error: std::io::Error },
-    #[error("{program} did not end within {after:?} and was killed{}", .output.said())]
+    #[error("{program} timed out after {after:?} and was killed{}", .output.said())]
     Deadline { program: String, after: Duration, output: Capture },
-    #[error("{program} ended early: {}{}", exit_words(*status), .output.said())]
+    #[error("{program} exited during start-up with {}{}", exit_words(*status), .output.said())]
     Ended { program: String, status: ExitStatus, output: Capture },
     #[error("waiting for {program} failed: {error}")]
     Wait { program: String, error: std::io::Error },
 }
 
+/// A program that ran and reported failure.
+#[derive(Debug, thiserror::Error)]
+#[error("{program} failed with {}{output}", exit_words(*status))]
+pub struct ExitFailure {
+    program: String,
+    status: ExitStatus,
+    output: String,
+}
+
+impl Finished {
+    /// Describes this run of `program` as a failure, with its last lines of output.
+    pub fn failure(&self, program: impl std::fmt::Display) -> ExitFailure {
+        ExitFailure { program: program.to_string(), status: self.status, output: self.output.said() }
+    }
+}
+
 impl CallError {
-    /// The program is not there, or may not be run: it cannot have done anything either.
+    /// Whether the program is missing or may not be run, and so cannot have had any effect.
     pub fn is_absent(&self) -> bool {
         use std::io::ErrorKind::{NotFound, PermissionDenied};
         matches!(self, CallError::Spawn { error, .. } if matches!(error.kind(), NotFound | PermissionDenied))
@@ -86,13 +101,14 @@ impl CallError {
 }
 
 impl Call {
-    /// With no environment except `PATH` and `LANG`.
+    /// Creates a call whose environment has only `PATH` and `LANG`.
     pub fn plain(program: PathBuf, arguments: impl IntoIterator<Item: Into<OsString>>, deadline: Duration) -> Call {
         let environment = vec![("PATH".to_owned(), PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
         Call { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
     }
 
-    /// Runs it to its end. A non-zero exit code is no error. Dropping the future kills the process and all its descendants.
+    /// Runs the program to completion. A non-zero exit code is not an error. Dropping the future kills the process and
+    /// all its descendants.
     pub async fn run(self, turn: &Turn) -> Result<Finished, CallError> {
         self.run_tapped(turn, None).await
     }
@@ -126,7 +142,7 @@ impl Call {
                 End::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
             });
             drop(process.turn);
-            // The caller has given up in the very moment of success, so the service must not stay.
+            // The caller was cancelled just as the service became ready, so kill the service.
             if let Err(Ok(())) = tell.send(result) {
                 bury(&mut process.child).await;
             }
@@ -149,11 +165,11 @@ impl Call {
             }
         });
         told.await
-            .map_err(|_| CallError::Wait { program, error: std::io::Error::other("the task that attends it ended") })?
+            .map_err(|_| CallError::Wait { program, error: std::io::Error::other("its supervising task ended") })?
     }
 
-    /// Starts it in a thread of its own, because the disk on which the program lies may not answer. A process that comes up after
-    /// the deadline is killed, and keeps the group's turn for a while.
+    /// Spawns the process on a blocking thread, because the program's file system may hang. A process that appears
+    /// after the timeout is killed; the group's lock is held for up to `BURIAL` to wait for it.
     async fn begin<T>(self, turn: OwnedMutexGuard<()>, mut tell: Tell<T>) -> Option<(Process, Tell<T>)> {
         let (program, deadline) = (self.program.display().to_string(), self.deadline);
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
@@ -168,8 +184,8 @@ impl Call {
                     return None;
                 }
             },
-            () = tokio::time::sleep(deadline) => "the disk on which it lies does not answer",
-            () = tell.closed() => "given up",
+            () = tokio::time::sleep(deadline) => "its file system is not responding",
+            () = tell.closed() => "cancelled",
         };
         let error = std::io::Error::new(std::io::ErrorKind::TimedOut, error);
         let _ = tell.send(Err(CallError::Spawn { program, error }));
@@ -178,7 +194,7 @@ impl Call {
                 bury(&mut child).await;
             }
         });
-        // The disk may never answer, and the next job of the group has to begin.
+        // The file system may hang for ever, and the group's next job must not.
         if timeout(BURIAL, &mut late).await.is_err() {
             tokio::spawn(late);
         }
@@ -186,7 +202,7 @@ impl Call {
         None
     }
 
-    /// A machine that has no room for one more process may have it in a moment.
+    /// Spawns the process, retrying until the timeout while processes, memory or descriptors are exhausted.
     fn spawn_in_time(&self) -> std::io::Result<(Child, Receiver)> {
         let (begun, full) = (std::time::Instant::now(), [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE]);
         loop {
@@ -205,10 +221,10 @@ impl Call {
     fn spawn(&self) -> std::io::Result<(Child, Receiver)> {
         trusted(&self.program)?;
         let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
-        // Only the reading end: the agent must not find a pipe that says EAGAIN.
+        // Only the read end is non-blocking: the agent must never get EAGAIN.
         rustix::io::ioctl_fionbio(&read, true)?;
         let pipe = Receiver::from_owned_fd(read)?;
-        // The command holds both writing ends and ends with this function; else the pipe would never close.
+        // `command` owns both write ends. It must be dropped on return, or the pipe would never close.
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).env_clear().current_dir("/").process_group(0);
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
@@ -219,7 +235,7 @@ impl Call {
 
 type Tell<T> = oneshot::Sender<Result<T, CallError>>;
 
-/// A running process and the turn that it holds.
+/// A running process and the group lock that it holds.
 struct Process {
     child: Child,
     group: Option<Pid>,
@@ -236,7 +252,7 @@ enum End<R> {
 }
 
 impl Process {
-    /// Waits for its exit or for `ready`. Kills it at its deadline, or when the caller gives up.
+    /// Waits for the process to exit or for `ready`. Kills it on timeout, or if the caller is cancelled.
     async fn wait<R, T>(&mut self, ready: impl Future<Output = R>, tell: &mut Tell<T>) -> Result<End<R>, CallError> {
         let (program, mut output) = (self.program.clone(), Capture::default());
         let take = |bytes: &[u8]| {
@@ -248,7 +264,7 @@ impl Process {
         let exit = tokio::select! {
             biased;
             () = tell.closed() => None,
-            // An agent that floods its pipe uses up the task's budget. `timeout` looks at the clock all the same.
+            // An agent that floods its pipe exhausts the task's cooperative budget, but `timeout` still fires.
             exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, take)) => exit.ok(),
             ready = ready => return Ok(End::Ready(ready)),
         };
@@ -268,8 +284,7 @@ fn group_of(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
 }
 
-/// Reads while the process lives. Its end counts, not the end of its output: a daemon that it left may hold
-/// the pipe for ever.
+/// Reads output until the process exits. Does not wait for EOF, because a daemon may have inherited the pipe.
 async fn watch(child: &mut Child, pipe: &mut Receiver, mut take: impl FnMut(&[u8])) -> std::io::Result<ExitStatus> {
     let mut buffer = [0u8; 16 * 1024];
     let mut open = true;
@@ -284,7 +299,7 @@ async fn watch(child: &mut Child, pipe: &mut Receiver, mut take: impl FnMut(&[u8
     }
 }
 
-/// Takes what lies in the pipe now, without waiting; bounded, as a daemon may go on writing.
+/// Reads buffered output without waiting. The amount is bounded because a daemon may keep writing.
 fn drain_now(pipe: &Receiver, output: &mut Capture) {
     let mut buffer = [0u8; 16 * 1024];
     for _ in 0..8 {
@@ -295,10 +310,10 @@ fn drain_now(pipe: &Receiver, output: &mut Capture) {
     }
 }
 
-/// Keeps the pipe of a daemon open and empty: it must neither block on a full pipe nor die of a closed one. By a process of its
-/// own, as the daemon runs on when this program ends.
+/// Keeps draining a pipe that a started daemon has inherited, so that the daemon neither blocks nor gets SIGPIPE. A
+/// separate `cat` does this, because the daemon may outlive Systole.
 fn keep_open(pipe: Receiver) {
-    // Most agents leave nobody who could write.
+    // Usually no writer is left.
     if rustix::io::read(&pipe, &mut [0]).is_ok_and(|count| count == 0) {
         return;
     }
@@ -316,20 +331,20 @@ async fn bury(child: &mut Child) {
     let _ = timeout(BURIAL, child.wait()).await;
 }
 
-/// By a signal that comes from somebody else; what a program does wrong ends it with another one.
+/// Whether the process was killed by a signal from outside, as opposed to a crash such as SIGSEGV.
 pub fn was_killed(status: ExitStatus) -> bool {
     use std::os::unix::process::ExitStatusExt;
     let from_outside = [Signal::KILL, Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].map(Signal::as_raw);
     status.signal().is_some_and(|signal| from_outside.contains(&signal))
 }
 
-/// The exit in words: `exit code 1`, `killed by signal 9`.
+/// Formats an exit status to follow "failed with": `exit code 1` or `signal 9`.
 pub fn exit_words(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
-        (None, Some(signal)) => format!("killed by signal {signal}"),
-        (None, None) => "ended in an unknown way".to_owned(),
+        (None, Some(signal)) => format!("signal {signal}"),
+        (None, None) => "an unknown exit status".to_owned(),
     }
 }
 

@@ -1,6 +1,5 @@
-//! Scripts that are called with `start`, `stop` and `status`: Heartbeat's own (`resource.d`) and init scripts.
-//! Here: running them, and what their answers are worth. Not here: what an answer says (answer.rs), whether a script can
-//! answer at all (text.rs).
+//! Runs Heartbeat resource scripts (`resource.d`) and LSB init scripts, and tracks how reliable their `status` is. See
+//! answer.rs for parsing its output.
 
 mod answer;
 
@@ -19,12 +18,12 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A daemon that finds a fault in its settings may need this long to end.
+/// How long a daemon may take to exit after finding an error in its configuration.
 const DYING: Duration = Duration::from_secs(2);
-/// How often it is looked at meanwhile.
+/// The polling interval while waiting for that exit.
 const LOOK: Duration = Duration::from_millis(100);
-/// How often a denial is believed: for one start and its repetition. Then the other node has had
-/// its try.
+/// How often "stopped" is believed after a start that left no process: for one start and its retry. After that the peer
+/// has had its attempt too.
 const DENIALS: u32 = 2;
 /// The exit code of `status` that the LSB defines as "unknown".
 const STATUS_UNKNOWN: i32 = 4;
@@ -36,43 +35,44 @@ pub struct Script {
     pub arguments: Vec<String>,
     pub environment: Arc<Environment>,
     contract: Contract,
-    /// It has said that it runs, or that it does not.
+    /// Whether `status` has ever reported running or stopped.
     answers: AtomicBool,
-    /// It was started here, or said that it runs.
+    /// Whether the service was started here or reported running.
     runs: AtomicBool,
-    /// An exit code of it has said "stopped", so its 0 means something.
+    /// Whether an exit code has ever meant "stopped", which makes exit code 0 meaningful.
     codes: AtomicBool,
-    /// It was asked, and its answer proved nothing.
+    /// Whether the last status was inconclusive.
     empty: AtomicBool,
-    /// It is not asked again.
+    /// Whether calls to `status` are disabled.
     alone: AtomicBool,
-    /// The exit code of its last answer, if that was a clear no: by its words, and by the code.
+    /// The exit code of the last status if both its output and its code meant "stopped", otherwise 0.
     denies: AtomicI32,
-    /// What its last start here may have left alive.
+    /// The processes that the last start may have created.
     left: Locked<Option<Orphans>>,
-    /// The number of starts in a row that left no process and were followed by a denial.
+    /// The number of consecutive starts that left no process and were followed by "stopped".
     denials: AtomicU32,
 }
 
-/// By which rules `status` is read.
+/// The convention by which a script's `status` is interpreted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Contract {
-    /// Heartbeat's: its words decide.
+    /// Heartbeat's convention: the output decides.
     ResourceD,
     /// Like Heartbeat's, but exit code 4 means that the service hangs or cannot be asked. It may still be the primary.
     Replica,
-    /// The Linux Standard Base: its exit codes decide, and its words where it knows no codes.
+    /// The Linux Standard Base: the exit code decides, or the output if the script does not use exit codes.
     Lsb,
 }
 
 impl Script {
+    /// Creates a script whose `status` has not been tried yet.
     pub fn new(path: PathBuf, arguments: Vec<String>, environment: Arc<Environment>, contract: Contract) -> Script {
         let (answers, runs, codes, empty, alone) = Default::default();
         let (denies, left, denials) = Default::default();
         Script { path, arguments, environment, contract, answers, runs, codes, empty, alone, denies, left, denials }
     }
 
-    /// What it says to `status`. A script that cannot answer is not asked: it might do its work instead.
+    /// Runs `status`, unless the script does not implement it. Such a script might perform its action instead.
     pub async fn status(&self, limits: &Limits, turn: &Turn) -> State {
         if self.alone.load(Relaxed) {
             return State::Mute;
@@ -80,16 +80,16 @@ impl Script {
         match self.cannot_answer(limits).await {
             Some(false) => {}
             Some(true) => return State::Mute,
-            None => return State::Unknown("status failed: the disk on which it lies does not answer".to_owned()),
+            None => return State::Unknown("status failed: the script's file system is not responding".to_owned()),
         }
         let mut answer = self.run(Action::Status, &[], limits, turn).await;
-        // Debian's init scripts hand the question on to systemd, which may know nothing.
+        // Debian's init scripts redirect to systemd, which may not know the real state.
         if answer.as_ref().is_ok_and(|finished| answer::is_empty(&finished.output.text())) {
             answer = self.run(Action::Status, &[("SYSTEMCTL_SKIP_REDIRECT", "1")], limits, turn).await;
         }
         let state = match answer {
             Ok(finished) => self.read(&finished),
-            // Heartbeat, too, takes that for nothing to stop.
+            // Like Heartbeat, treat a missing script as having nothing to stop.
             Err(error) if error.is_absent() => State::Absent(error.to_string()),
             Err(error) => State::Unknown(format!("status failed: {error}")),
         };
@@ -102,7 +102,7 @@ impl Script {
         state
     }
 
-    /// Read in a thread of its own, as its disk may not answer; then nothing is known.
+    /// Checks whether the script lacks `status`. Uses a blocking thread, and returns `None` if the file system hangs.
     async fn cannot_answer(&self, limits: &Limits) -> Option<bool> {
         let path = self.path.clone();
         let look = tokio::task::spawn_blocking(move || cannot_answer(&path));
@@ -111,11 +111,11 @@ impl Script {
 
     fn read(&self, finished: &Finished) -> State {
         let Some(code) = finished.status.code() else {
-            return State::Unknown(format!("status was {}", exit_words(finished.status)));
+            return State::Unknown(format!("status was killed by {}", exit_words(finished.status)));
         };
         if self.contract == Contract::Replica && code == STATUS_UNKNOWN {
             self.denies.store(0, Relaxed);
-            return State::Unknown(format!("its status is unknown{}", finished.output.said()));
+            return State::Unknown(format!("status is unknown{}", finished.output.said()));
         }
         let text = finished.output.text();
         let (says, moves) = (answer::runs(&text, self.contract), answer::on_its_way(&text));
@@ -139,29 +139,31 @@ impl Script {
             Some(true) => State::Running,
             Some(false) => State::Stopped,
             None if code == 0 => State::Mute,
-            // A program or a setting that it needs is gone. What has run runs on: taken for stopped, its disk would be mounted on
-            // two nodes.
+            // A required program or setting is missing. Assume that the service is still running: treating it as
+            // stopped could mount its disk on two nodes.
             None if matches!(code, 5 | 6) && self.runs.load(Relaxed) => {
-                State::Degraded(format!("status gave {}{}", exit_words(finished.status), finished.output.said()))
+                State::Degraded(format!("status failed with {}{}", exit_words(finished.status), finished.output.said()))
             }
             None => State::Stopped,
         }
     }
 
-    /// It has said at least once whether it runs.
+    /// Whether `status` has ever reported running or stopped.
     pub fn answers(&self) -> bool {
         self.answers.load(Relaxed)
     }
 
-    /// Asks it no more.
+    /// Disables further calls to `status`.
     pub fn leave_alone(&self) {
         self.alone.store(true, Relaxed);
     }
 
+    /// Starts or stops the service.
+    ///
     /// # Errors
-    /// When it says so by its exit code, cannot be run, or does not end in time.
+    /// Fails if the script exits with an error, cannot be run or times out.
     pub async fn act(&self, action: Action, limits: &Limits, turn: &Turn) -> Result<Started, Failure> {
-        // Only what has just said no in clear words can say it again.
+        // A start can only be verified if `status` has just clearly reported "stopped".
         let doubted = action == Action::Start && self.denies.load(Relaxed) != 0;
         let before = if doubted { everybody() } else { BTreeSet::new() };
         let finished = self.run(action, &[], limits, turn).await.map_err(|why| Failure::of(action, &why))?;
@@ -173,12 +175,13 @@ impl Script {
             *self.left.lock() = Some(Orphans::since(&before, may_be));
         }
         self.runs.store(action == Action::Start, Relaxed);
-        // Nothing that it could harm runs by now, and its "stopped" may be what gives its answers a meaning.
+        // Calling `status` is harmless once the dependent services have stopped, and a "stopped" result may show that
+        // it works after all.
         if action == Action::Stop && self.empty.load(Relaxed) {
             self.alone.store(false, Relaxed);
         }
-        // Some scripts do the same whatever they are called with. So this is asked before anything right of it is started,
-        // and no more if it still says nothing.
+        // Some scripts ignore their argument. So try `status` before dependent services start, and disable it if it is
+        // still inconclusive.
         if action == Action::Start
             && !self.answers()
             && self.empty.load(Relaxed)
@@ -189,8 +192,8 @@ impl Script {
         Ok(done)
     }
 
-    /// Its start has ended well, and nothing came of it: it says clearly that it does not run, and nothing that it can have begun
-    /// lives. Some are slow to write a pid file or to open their port; those live.
+    /// Whether a successful start left nothing running: `status` clearly reports "stopped", and no process from the
+    /// start is alive. A service that is slow to write its pid file or open its port still has a process.
     pub async fn came_to_nothing(&self, limits: &Limits, turn: &Turn) -> bool {
         let end = Instant::now() + DYING;
         while self.left.lock().is_some() && self.status(limits, turn).await == State::Stopped {
@@ -203,14 +206,15 @@ impl Script {
                 Some((true, true)) if Instant::now() < end => tokio::time::sleep(LOOK).await,
                 None | Some((_, true)) => break,
                 Some((true, false)) => return true,
-                // 1 and 2: something ran, and is dead. 3: perhaps it starts no daemon at all, and always says so.
+                // Codes 1 and 2 mean that a daemon died. Code 3 may come from a script that starts no daemon and always
+                // reports "stopped".
                 Some((false, false)) => return code != 3 || self.denials.fetch_add(1, Relaxed) < DENIALS,
             }
         }
         false
     }
 
-    /// Runs `script ARG.. ACTION`, with more in its environment.
+    /// Runs `script ARG.. ACTION` with the additional environment variables `more`.
     async fn run(
         &self,
         action: Action,

@@ -1,29 +1,61 @@
-//! Could it be started here? Asked by day, of what does not run here above all, so that a node that cannot take over is found before
-//! it has to. Nothing is started or changed for it: files, programs and devices are looked at, and whatever can judge its own settings
-//! is asked to. Not here: how often, and who hears of it (executor/preflight.rs).
+//! The preflight check of one service, which finds a broken standby before a failover does.
+//!
+//! It starts nothing. It checks files, programs and devices, and runs the service's own configuration test. See
+//! executor/preflight.rs for scheduling and reporting.
 
 mod settings;
 
-use super::process::{Call, CallError, Finished, Turn, exit_words};
+use super::ocf::InvalidOcfArgument;
+use super::process::{Call, CallError, ExitFailure, Finished, Turn};
 use super::{Agent, Kind, trusted};
+use crate::hands::native::apache::LayoutError;
 pub use settings::question;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-/// The kernel reads no more of a script.
+/// The longest `#!` line that the kernel reads.
 const SHEBANG_MAX: u64 = 256;
 
-/// What members before it bring, and what is not here while the group is somewhere else: what complains of that proves nothing.
+/// The reason why a service would fail to start on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum PreflightError {
+    #[error("the device {0} does not exist")]
+    NoDevice(PathBuf),
+    #[error("the mount point {0} is not a directory")]
+    BadMountPoint(PathBuf),
+    #[error("{0} does not exist")]
+    NoProgram(PathBuf),
+    #[error("{0} has Windows line endings: convert it with dos2unix")]
+    WindowsLineEndings(PathBuf),
+    #[error("{script} needs the interpreter {interpreter:?}, which does not exist")]
+    NoInterpreter { script: PathBuf, interpreter: String },
+    #[error("{unit} is masked (systemctl unmask {unit})")]
+    UnitMasked { unit: String },
+    #[error("there is no unit {unit}")]
+    NoUnit { unit: String },
+    #[error("systemd cannot load {unit}: {load_error}")]
+    InvalidUnit { unit: String, load_error: String },
+    #[error(transparent)]
+    OcfArgument(#[from] InvalidOcfArgument),
+    #[error(transparent)]
+    Apache(#[from] LayoutError),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(transparent)]
+    ConfigTest(#[from] ExitFailure),
+}
+
+/// Dependencies that earlier members provide. A standby lacks them, so errors that mention them are ignored.
 #[derive(Debug, Clone, Default)]
 pub struct Missing {
     /// Addresses, and directories where a disk will be mounted.
     pub names: Vec<String>,
-    /// There is a disk of which nobody knows where it will be seen.
+    /// Whether there is a disk with an unknown mount point, which could explain any error.
     pub anything: bool,
 }
 
 impl Missing {
-    /// A member whose line is so is not here yet.
+    /// Adds the disk, if any, that the resource `word` provides.
     pub fn add(&mut self, word: &str) {
         match Disk::of(word) {
             Some(Disk { directory: Some(directory), .. }) => self.names.push(directory),
@@ -37,24 +69,24 @@ impl Missing {
     }
 }
 
-/// What a `Filesystem` mounts, and where; or something else that brings a disk.
+/// A storage resource, with its device and mount point if they are known.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Disk {
     device: Option<String>,
     directory: Option<String>,
 }
 
-/// Beginnings of names of scripts, units and agents by which a disk comes.
+/// Name prefixes of scripts, units and agents that provide a disk.
 const DISKS: [&str; 12] =
     ["drbd", "linstor", "lvm", "raid", "mdraid", "mdadm", "iscsi", "zfs", "zpool", "serveraid", "linuxscsi", "icp"];
 
 impl Disk {
-    /// By a word of haresources.
+    /// Recognises a storage resource from its spelling in haresources.
     fn of(word: &str) -> Option<Disk> {
         let (name, rest) = word.split_once("::").unwrap_or((word, ""));
         let name = name.rsplit([':', '/']).next().unwrap_or_default();
         if let Some(unit) = name.strip_suffix(".mount") {
-            // As systemd spells a path that has no dashes of its own.
+            // Reverse systemd's path escaping, unless the path itself contains dashes.
             let directory = (!unit.contains('\\')).then(|| format!("/{}", unit.replace('-', "/")));
             return Some(Disk { device: None, directory });
         }
@@ -71,7 +103,7 @@ impl Disk {
         DISKS.iter().any(|disk| name.starts_with(disk)).then(Disk::default)
     }
 
-    /// The device as a file; nothing for what comes over the network.
+    /// Returns the device node, or `None` for a network file system.
     fn file(&self) -> Option<PathBuf> {
         let device = self.device.as_deref()?;
         let by = |kind: &str, name: &str| Some(Path::new("/dev/disk").join(kind).join(name.trim()));
@@ -84,15 +116,15 @@ impl Disk {
         }
     }
 
-    fn is_there(&self, missing: &Missing) -> Result<(), String> {
-        // A disk that is made by a member before it.
+    fn is_there(&self, missing: &Missing) -> Result<(), PreflightError> {
+        // An earlier member may create the device.
         if let Some(file) = self.file().filter(|file| !missing.anything && !file.exists()) {
-            return Err(format!("the device {} is not there", file.display()));
+            return Err(PreflightError::NoDevice(file));
         }
         match &self.directory {
-            // One that is missing is made by the agent.
+            // The agent creates a missing mount point.
             Some(directory) if Path::new(directory).exists() && !Path::new(directory).is_dir() => {
-                Err(format!("{directory}, where it is to be mounted, is no directory"))
+                Err(PreflightError::BadMountPoint(directory.into()))
             }
             _ => Ok(()),
         }
@@ -100,11 +132,11 @@ impl Disk {
 }
 
 impl Agent {
-    /// As far as can be told without a start.
+    /// Checks whether the service could start, without starting it.
     ///
     /// # Errors
-    /// Why a start would fail, in a sentence that goes on after the name of the service.
-    pub async fn startable(&self, missing: &Missing) -> Result<(), String> {
+    /// Returns the reason why a start would fail.
+    pub async fn startable(&self, missing: &Missing) -> Result<(), PreflightError> {
         let limit = self.limits().await.monitor;
         if let Some(disk) = Disk::of(&self.word) {
             disk.is_there(missing)?;
@@ -125,24 +157,22 @@ impl Agent {
             Kind::Systemd(unit) => unit.startable(limit).await,
             Kind::Apache(apache) => match apache.question(limit).await {
                 Ok(question) => ask(question).await,
-                Err(why) => Err(why),
+                Err(error) => Err(error.into()),
             },
         };
-        asked.or_else(|why| if missing.explains(&why) { Ok(()) } else { Err(why) })
+        asked.or_else(|why| if missing.explains(&why.to_string()) { Ok(()) } else { Err(why) })
     }
 }
 
-/// A program or a script that root may run.
-pub fn there(path: &Path) -> Result<(), String> {
+/// Checks that a program exists, is safe to run as root, and has its interpreter.
+pub fn there(path: &Path) -> Result<(), PreflightError> {
     trusted(path).map_err(|error| match error.kind() {
-        std::io::ErrorKind::NotFound => format!("{} is not there", path.display()),
-        _ => format!("{} cannot be run: {error}", path.display()),
+        std::io::ErrorKind::NotFound => PreflightError::NoProgram(path.to_owned()),
+        _ => PreflightError::Call(CallError::Spawn { program: path.display().to_string(), error }),
     })?;
     match interpreter(path).filter(|program| !Path::new(program).exists()) {
-        Some(program) if program.ends_with('\r') => {
-            Err(format!("{} has Windows line ends: convert it with dos2unix", path.display()))
-        }
-        Some(program) => Err(format!("{} needs the interpreter {program:?}, which is not there", path.display())),
+        Some(program) if program.ends_with('\r') => Err(PreflightError::WindowsLineEndings(path.to_owned())),
+        Some(program) => Err(PreflightError::NoInterpreter { script: path.to_owned(), interpreter: program }),
         None => Ok(()),
     }
 }
@@ -155,22 +185,26 @@ fn interpreter(script: &Path) -> Option<String> {
     std::str::from_utf8(line).ok()?.split([' ', '\t']).find(|word| !word.is_empty()).map(str::to_owned)
 }
 
-/// A question of its own settings, which is answered by the exit code. One that is not answered in time proves nothing.
+/// Runs a configuration test. A timeout proves nothing, so it passes.
 ///
 /// # Errors
-/// What it has said.
-pub async fn ask(question: Call) -> Result<(), String> {
+/// Fails if the program is missing or exits with an error.
+pub async fn ask(question: Call) -> Result<(), PreflightError> {
     let program = question.program.display().to_string();
-    // Beside whatever else is done with the group: a takeover waits for no question.
+    // Bypass the group's lock, so that a failover never waits for this check.
     judge(&program, question.run(&Turn::default()).await, |code| code == 0)
 }
 
-/// The answer, where these exit codes say that all is well.
-pub fn judge(program: &str, answer: Result<Finished, CallError>, well: impl Fn(i32) -> bool) -> Result<(), String> {
+/// Interprets the result of a configuration test. `well` selects the exit codes that pass.
+pub fn judge(
+    program: &str,
+    answer: Result<Finished, CallError>,
+    well: impl Fn(i32) -> bool,
+) -> Result<(), PreflightError> {
     match answer {
         Ok(finished) if finished.status.code().is_none_or(well) => Ok(()),
-        Ok(finished) => Err(format!("{program} gives {}{}", exit_words(finished.status), finished.output.said())),
-        Err(error) if error.is_absent() => Err(error.to_string()),
+        Ok(finished) => Err(finished.failure(program).into()),
+        Err(error) if error.is_absent() => Err(error.into()),
         Err(_) => Ok(()),
     }
 }

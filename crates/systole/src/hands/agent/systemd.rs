@@ -1,5 +1,4 @@
-//! systemd units over D-Bus: what a unit is asked for; no systemctl is started.
-//! Not here: what runs of it (whole.rs), waiting for a job (job.rs), watching it between jobs (watch.rs).
+//! Starts, stops and monitors systemd units over D-Bus, without running systemctl.
 
 mod bus;
 mod course;
@@ -26,26 +25,26 @@ use tokio::time::timeout;
 pub use watch::Tell;
 use whole::Whole;
 
-/// The limit of a query that nothing depends on.
+/// The timeout of a query whose result is optional.
 const ASKED: Duration = Duration::from_secs(1);
 
-/// One unit.
+/// A systemd unit that Systole manages.
 #[derive(Debug)]
 pub struct Unit {
     pub(super) name: String,
     bus: Bus,
-    /// How often systemd may start it again by itself before that counts as a failure.
+    /// How many automatic restarts by systemd are tolerated.
     retries: Retries,
-    /// When it did, within the time that counts.
+    /// The times of recent automatic restarts.
     restarts: Locked<Window>,
-    /// Units that were on their way for too long: they hear no TERM.
+    /// Units that got stuck starting or stopping. They are assumed to ignore SIGTERM.
     hung: Locked<BTreeSet<String>>,
     /// The time of its last start by this daemon, in milliseconds since 1970.
     started_ms: Locked<u64>,
 }
 
 impl Unit {
-    /// A name without a type is a service, as systemctl has it.
+    /// Creates the unit. As in systemctl, a name without a suffix means a service.
     pub fn new(name: &str, bus: Bus) -> Unit {
         let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
         Unit {
@@ -58,30 +57,30 @@ impl Unit {
         }
     }
 
-    /// How often systemd may start it again by itself.
+    /// Sets how many automatic restarts by systemd are tolerated.
     pub fn allow(&mut self, retries: Retries) {
         self.retries = retries;
     }
 
-    /// As it is with all that do its work.
+    /// Returns the combined state of the unit and its worker units.
     pub async fn status(&self, limits: &Limits) -> State {
         match within(limits.monitor, self.bus.keeping(&self.name, Whole::of(&self.bus, &self.name))).await {
             Ok(whole) => whole.state(),
-            Err(why) => State::Unknown(why),
+            Err(error) => State::Unknown(error.to_string()),
         }
     }
 
-    /// Is it started at each boot?
+    /// Whether the unit starts at boot.
     pub async fn is_enabled(&self) -> bool {
         let asked =
             async { self.bus.manager().await?.call::<_, _, String>("GetUnitFileState", &self.name.as_str()).await };
         within(ASKED, asked).await.is_ok_and(|state| state.starts_with("enabled"))
     }
 
-    /// Starts or stops it and waits for the result.
+    /// Starts or stops the unit and waits for the result.
     ///
     /// # Errors
-    /// When systemd cannot be asked, something failed, nothing was started, or it takes too long.
+    /// Fails if systemd is unreachable, the job fails or times out, or a start leaves nothing running.
     pub async fn act(&self, action: Action, limits: &Limits) -> Result<Started, Failure> {
         let work = async {
             match action {
@@ -109,7 +108,8 @@ impl Unit {
         journal::quote(self.bus.root(), &self.name, since_ms).await
     }
 
-    /// What hangs hears no TERM, and systemd may have been told to wait for it for ever: it is killed, and has `patience` to die.
+    /// Stops the unit. Hung units are killed first and get `patience` to exit, because they ignore SIGTERM and their
+    /// stop timeout may be infinite.
     async fn stop(&self, patience: Duration) -> zbus::Result<Option<Failure>> {
         let hung = self.hung.lock().clone();
         let stop = stop::stop(&self.bus, &self.name);

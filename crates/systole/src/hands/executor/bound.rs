@@ -1,5 +1,4 @@
-//! Warm services that listen on the service address alone: where that is not they start only if the kernel lets them.
-//! Not here: taking the address first where nobody serves (core).
+//! Advice for a warm service that binds to the service address, which fails on a standby without `ip_nonlocal_bind`.
 
 use super::runner::Runner;
 use crate::hands::network::kernel;
@@ -7,22 +6,22 @@ use std::net::IpAddr;
 use std::path::Path;
 
 impl Runner {
-    /// What to do if that is why a warm service did not start here; `why` is what it said.
+    /// Returns the fix if a non-local bind may have caused the start failure `why`.
     pub fn cure_of_binding(&self, why: &str) -> Option<String> {
         let specs = self.specs();
         let here = kernel::present(&specs).ok()?;
         let missing = specs.iter().filter(|spec| !here.contains(spec)).map(|spec| spec.ip);
         let (ip, setting) = missing.map(|ip| (ip, setting_of(ip))).find(|(_, setting)| is_off(setting))?;
         let says_so = why.to_lowercase().contains("assign requested address");
-        let guess = if says_so { "it listens" } else { "if it listens" };
+        let guess = if says_so { "the service binds" } else { "the service may bind" };
         Some(format!(
-            "{guess} on {ip} alone, which is not on this node: sysctl -w {setting}=1 (and a line in /etc/sysctl.d), then \
-             systole cleanup"
+            "{guess} to {ip}, which is not on this node: run `sysctl -w {setting}=1`, make that permanent in \
+             /etc/sysctl.d, then run `systole cleanup`"
         ))
     }
 }
 
-/// Lets programs listen on addresses that are not here.
+/// Returns the sysctl that allows binding to non-local addresses.
 fn setting_of(ip: IpAddr) -> &'static str {
     if ip.is_ipv4() { "net.ipv4.ip_nonlocal_bind" } else { "net.ipv6.ip_nonlocal_bind" }
 }

@@ -1,6 +1,5 @@
-//! Services that stand in the lines of several groups: one service, whatever each line calls it. The first group starts it, the
-//! others find it running, and the last one that lets it go stops it.
-//! Not here: starting and stopping (start.rs, stop.rs), which words mean one thing (systole-config).
+//! Services that several groups share, possibly under different names. The first group starts such a service, and the
+//! last one to release it stops it.
 
 use super::member::Member;
 use super::runner::{Knowledge, Runner};
@@ -14,13 +13,13 @@ use systole_config::{Group, Resource, ResourceKind};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
-/// A failure that is noticed so soon after a start was one of the life before.
+/// A failure noticed this soon after a restart is attributed to the previous run of the service.
 const JUST: Duration = Duration::from_secs(2);
 
-/// One service of this machine.
+/// A service that several groups share.
 #[derive(Debug)]
 pub struct Common {
-    /// How it is run, for all: what one way has started another one may not see.
+    /// The driver that all groups use, because one driver may not recognise a service that another started.
     kind: ResourceKind,
     arguments: Vec<String>,
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -29,18 +28,18 @@ pub struct Common {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The groups that have it, with its place in the line.
+    /// The groups that use the service, each with its member index.
     places: Vec<(Weak<Runner>, usize)>,
-    /// When it was started here last.
+    /// The time of the last start on this node.
     begun: Option<Instant>,
 }
 
-/// All of them, by what they are.
+/// All shared services, by resource identity.
 #[derive(Debug, Default)]
 pub struct Commons(BTreeMap<String, Arc<Common>>);
 
 impl Commons {
-    /// `before`: lines of the last life of this program, of which something may still run.
+    /// Finds the shared services. `before` are the groups of the previous incarnation, which may still be running.
     pub fn of(groups: &[Group], before: &[Group]) -> Commons {
         let mut found: BTreeMap<String, (Vec<&Resource>, usize)> = BTreeMap::new();
         for group in groups.iter().chain(before) {
@@ -65,7 +64,7 @@ impl Commons {
         self.0.get(&resource.identity()?)
     }
 
-    /// The group with each service run as it is for all.
+    /// Returns the group with each shared service set to its common driver.
     pub fn run_alike(&self, group: &Group) -> Group {
         let mut group = group.clone();
         for resource in &mut group.resources {
@@ -76,13 +75,12 @@ impl Commons {
         group
     }
 
-    /// Those of one group, by their places among its members.
+    /// Returns a group's shared services by member index.
     pub fn among(&self, group: &Group, members: &[Member]) -> BTreeMap<usize, Arc<Common>> {
         placed(group, members).filter_map(|(at, resource)| Some((at, Arc::clone(self.get(resource)?)))).collect()
     }
 
-    /// Nobody starts or stops any of them while the value lives: which groups need them is not known before every group was
-    /// looked at.
+    /// Locks all shared services against starts and stops. Their users are unknown until every group is inspected.
     pub async fn stand_still(&self) -> Vec<OwnedMutexGuard<()>> {
         let mut all = Vec::new();
         for common in self.0.values() {
@@ -92,7 +90,7 @@ impl Commons {
     }
 }
 
-/// The lower the number, the better a kind sees that the service runs, however it was started.
+/// Ranks drivers by how reliably they detect a running service, however it was started. Lower is better.
 fn sight(kind: &ResourceKind) -> u8 {
     match kind {
         ResourceKind::Apache => 0,
@@ -101,21 +99,22 @@ fn sight(kind: &ResourceKind) -> u8 {
     }
 }
 
-/// What goes only when nothing uses it any more.
+/// A storage member, which can only stop once nothing uses it.
 #[derive(Debug)]
 pub struct Disk {
-    /// Its place among the members.
+    /// The member index.
     pub at: usize,
-    /// No other machine may have it at the same time.
+    /// Whether only one node may use the disk at a time.
     pub of_one: bool,
 }
 
+/// Returns the storage members of a group.
 pub fn disks(group: &Group, members: &[Member]) -> Vec<Disk> {
     let disks = placed(group, members).filter(|(_, resource)| resource.is_disk());
     disks.map(|(at, resource)| Disk { at, of_one: !resource.is_for_many() }).collect()
 }
 
-/// The services of a group with their places among its members.
+/// Iterates over a group's services with their member indexes.
 fn placed<'a>(group: &'a Group, members: &'a [Member]) -> impl Iterator<Item = (usize, &'a Resource)> {
     let agents = members.iter().enumerate().filter(|(_, member)| matches!(member, Member::Agent(_)));
     agents.map(|(at, _)| at).zip(services(group))
@@ -125,17 +124,17 @@ fn services(group: &Group) -> impl Iterator<Item = &Resource> {
     group.resources.iter().filter(|r| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo))
 }
 
-/// Somebody starts or stops a service that several groups have; nobody else does.
+/// The exclusive right to start or stop a shared service.
 #[derive(Debug)]
 pub struct Handling {
     common: Arc<Common>,
     guard: Option<OwnedMutexGuard<()>>,
-    /// Of the group that works on it.
+    /// The process lock of the group that holds this guard.
     processes: Turn,
 }
 
 impl Handling {
-    /// The start or stop is over. `started`: it runs anew.
+    /// Releases the guard after a completed action. `started` records a new run of the service.
     pub fn end(handling: Option<Handling>, started: bool) {
         let Some(mut handling) = handling else { return };
         if started {
@@ -146,7 +145,7 @@ impl Handling {
 }
 
 impl Drop for Handling {
-    /// Its job was given up, and its processes may not be dead yet.
+    /// Keeps the service locked until the processes of a cancelled job have exited.
     fn drop(&mut self) {
         let (guard, processes) = (self.guard.take(), self.processes.clone());
         if let (Some(guard), Ok(runtime)) = (guard, tokio::runtime::Handle::try_current()) {
@@ -159,21 +158,21 @@ impl Drop for Handling {
 }
 
 impl Runner {
-    /// From now on it is asked what it needs.
+    /// Registers this group as a user of its shared services.
     pub fn join_others(self: &Arc<Self>) {
         for (at, common) in &self.commons {
             common.known.lock().places.push((Arc::downgrade(self), *at));
         }
     }
 
-    /// Nothing where no other group has that service.
+    /// Locks the service at index `at`. Returns `None` if it is not shared.
     pub async fn handle(&self, at: usize) -> Option<Handling> {
         let common = Arc::clone(self.commons.get(&at)?);
         let guard = Some(Arc::clone(&common.turn).lock_owned().await);
         Some(Handling { common, guard, processes: self.turn.clone() })
     }
 
-    /// The other groups that have the same service, each with its place in their lines.
+    /// Returns the other groups that share the service, each with its member index.
     fn sharers(&self, at: usize) -> Vec<(Arc<Runner>, usize)> {
         let Some(common) = self.commons.get(&at) else { return Vec::new() };
         let all: Vec<_> = common.known.lock().places.iter().filter_map(|(r, at)| Some((r.upgrade()?, *at))).collect();
@@ -185,14 +184,14 @@ impl Runner {
         self.sharers(at).into_iter().find(|(runner, at)| runner.needs(*at)).map(|(runner, _)| runner)
     }
 
-    /// Does the group run here, or its warm part, and has it not let go of that service since?
+    /// Whether this group is active or warm on this node and has not released the service.
     fn needs(&self, at: usize) -> bool {
         let memory = self.memory();
         let warm = self.members.get(at).is_some_and(Member::is_warm) && !memory.cold;
         (memory.knowledge == Knowledge::Something || warm) && !memory.let_go.contains(&at)
     }
 
-    /// That a service runs says nothing of this group where another one that has it is here.
+    /// Whether another group on this node accounts for the service running.
     pub fn is_explained(&self, at: usize) -> bool {
         let is_here = |runner: &Runner| {
             runner.memory().knowledge == Knowledge::Something
@@ -201,7 +200,7 @@ impl Runner {
         self.sharers(at).iter().any(|(runner, _)| is_here(runner))
     }
 
-    /// What another group knows of the service that it has started is known to this one too.
+    /// Copies what other groups have recorded about starting the shared service.
     pub fn learn_of_others(&self, at: usize) {
         for (runner, place) in self.sharers(at) {
             let theirs = runner.memory();
@@ -215,7 +214,7 @@ impl Runner {
         }
     }
 
-    /// Has another group started it anew since it failed for this one?
+    /// Whether another group has restarted the service since this group saw it fail.
     pub fn is_mended(&self, at: usize) -> bool {
         let begun = self.commons.get(&at).and_then(|common| common.known.lock().begun);
         let failed = self.memory().failed_at;

@@ -1,5 +1,4 @@
-//! What of a group runs here; changes nothing but the memory of it.
-//! Not here: acting on it.
+//! Finds out which members of a group are running on this node, without starting or stopping any.
 
 use super::member::Member;
 use super::runner::{Knowledge, Runner};
@@ -10,11 +9,11 @@ use crate::hands::watching;
 use systole_core::Condition;
 
 impl Runner {
-    /// Asks every member. What does not answer counts for nothing, as with Heartbeat; only an agent that a standard binds
-    /// to answer may run when it does not.
+    /// Queries every member. As in Heartbeat, a script whose status fails is ignored. An OCF agent whose monitor fails
+    /// is treated as possibly running.
     pub async fn look(&self) -> Condition {
         let (mut running, mut stopped, mut unknown) = (0, 0, 0);
-        // What is warm runs on every node: it says nothing of who holds the group.
+        // Warm services run on every node, so they do not show which node is active.
         for (at, member) in self.members.iter().enumerate().filter(|(_, member)| !member.is_warm()) {
             match self.state(member).await {
                 None | Some(State::Absent(_) | State::Mute) => {}
@@ -25,7 +24,7 @@ impl Runner {
                 }
                 Some(State::Stopped) => stopped += 1,
                 Some(State::Unknown(why)) if !member.is_exact() => {
-                    self.note(Level::Warn, format!("{}: {why}; whether it runs is not known", member.words()));
+                    self.note(Level::Warn, format!("{}: {why}; cannot tell whether it is running", member.words()));
                 }
                 Some(State::Unknown(why) | State::Halfway(why)) => {
                     self.note(Level::Warn, format!("{}: {why}", member.words()));
@@ -40,18 +39,18 @@ impl Runner {
             _ => Condition::Partial,
         };
         if condition == Condition::Stopped {
-            // Forgets the earlier line where its addresses are not here either: what it had may belong to another one.
+            // Forget the previous definition if its addresses are absent too: its services may belong to another group.
             self.runs_by_earlier_line();
         }
         let condition = match condition {
             Condition::Running if self.runs_by_earlier_line() || self.lacks_more().await => Condition::Partial,
             condition => condition,
         };
-        // The kernel takes its addresses away by themselves: they are there by a right that somebody had just now.
+        // An expiring address that is still present shows that this node held its lease until recently.
         let there = if condition == Condition::Stopped { None } else { kernel::present(&self.specs()).ok() };
         let there = there.unwrap_or_default();
         let condition = match condition {
-            // One has expired while a slow service was asked, or is missing.
+            // An address is missing, or expired during a slow status call.
             Condition::Running if there.len() < self.specs().len() => Condition::Partial,
             condition => condition,
         };
@@ -72,7 +71,7 @@ impl Runner {
         condition
     }
 
-    /// What the state of its moving members does not show: a warm one has ended, or what failed still gives no good answer.
+    /// Whether a warm service has stopped, or the failed service still fails its health check.
     async fn lacks_more(&self) -> bool {
         for member in self.members.iter().filter(|member| member.is_warm()) {
             if matches!(self.state(member).await, Some(State::Stopped)) {
@@ -86,7 +85,7 @@ impl Runner {
         known && watching::ask(&question, agent.patience().deadline, &self.turn).await.is_some()
     }
 
-    /// Every member says that it does not run, or says nothing. What runs for another group is none of this one.
+    /// Whether no member reports running, apart from services that another group uses.
     pub async fn has_ended(&self) -> bool {
         for (at, member) in self.members.iter().enumerate() {
             if !self.is_idle(at, member).await {
@@ -96,21 +95,22 @@ impl Runner {
         true
     }
 
+    /// Whether a member does not report running, or runs for another group.
     pub async fn is_idle(&self, at: usize, member: &Member) -> bool {
         self.other_user(at).is_some()
             || matches!(self.state(member).await, None | Some(State::Stopped | State::Mute | State::Absent(_)))
     }
 
-    /// `None` for what has no state.
+    /// Returns a member's state, or `None` if it is stateless.
     pub async fn state(&self, member: &Member) -> Option<State> {
         match member {
             Member::Mail(_) | Member::Broken { .. } => None,
             Member::Agent(agent) => Some(agent.status(&self.turn).await),
-            // One address of several: not yet, or no longer, all of it; a start adds the rest, a stop removes it.
+            // If only some addresses are present, a start adds the rest and a stop removes them.
             Member::Addresses { specs, .. } => Some(match kernel::present(specs) {
-                Err(why) => State::Halfway(why),
+                Err(error) => State::Halfway(error.to_string()),
                 Ok(there) if there.len() == specs.len() => State::Running,
-                Ok(there) if !there.is_empty() => State::Halfway("not all of them are there".to_owned()),
+                Ok(there) if !there.is_empty() => State::Halfway("only some of the addresses are present".to_owned()),
                 Ok(_) => State::Stopped,
             }),
         }

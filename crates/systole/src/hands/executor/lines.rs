@@ -1,7 +1,7 @@
-//! The lines of haresources by which the last life of this program ran what it left here. Where they have changed, what only
-//! they had is stopped, what is new is started, and the rest runs on.
-//! Not here: what differs between two lines (systole-config), whether it may run on (core).
+//! Applies changes to haresources across a daemon restart. Removed resources are stopped, new ones are started, and the
+//! rest keep running.
 
+use super::error::StuckMember;
 use super::order::Order;
 use super::runner::Runner;
 use super::stop::Part;
@@ -15,23 +15,22 @@ use std::sync::Arc;
 use systole_config::{Changes, Group};
 use systole_core::{GroupId, Outcome};
 
-/// In the run directory, which a boot empties.
+/// The file with the group definitions. It is in the run directory, so a reboot clears it.
 const FILE: &str = "lines";
-/// Groups without a line that were still being stopped.
+/// The file with removed groups that are still being stopped.
 const GONE: &str = "gone";
 
-/// Nothing where there is no such file, or one of another version.
+/// Reads the groups of the previous incarnation. Returns `None` if the file is missing or incompatible.
 pub fn read(run_dir: &Path) -> Option<Vec<Group>> {
     state::left::<Vec<Group>>(run_dir, FILE)
 }
 
-/// What the next life of this program has to know: the lines in force, and what of earlier ones has not ended yet, as this one may
-/// be killed before it has.
+/// Persists the current groups and the removed resources that have not stopped yet, in case this process is killed.
 #[derive(Debug)]
 pub(super) struct Book {
     run_dir: PathBuf,
     groups: Vec<Group>,
-    /// A part of a group that goes on, under the name of that, or a whole one that no line goes on with.
+    /// Resources still to stop: the removed part of a group, under that group's id, or a whole removed group.
     ending: Locked<Vec<Group>>,
 }
 
@@ -46,8 +45,7 @@ impl Book {
         &self.run_dir
     }
 
-    /// # Errors
-    /// As the kernel says.
+    /// Writes both files.
     pub(super) fn write(&self) -> std::io::Result<()> {
         let (mut groups, mut gone) = (self.groups.clone(), Vec::new());
         for ending in self.ending.lock().iter() {
@@ -60,7 +58,7 @@ impl Book {
         state::leave(&self.run_dir, FILE, &groups)
     }
 
-    /// That is about to be stopped. A directory that cannot be written was told of at the start.
+    /// Records that a group is about to be stopped. An unwritable directory was already reported at start-up.
     fn begins(&self, group: Group) {
         self.ending.lock().push(group);
         let _ = self.write();
@@ -72,16 +70,16 @@ impl Book {
     }
 }
 
-/// A group that no line goes on with.
+/// A group that was removed from haresources.
 #[derive(Debug)]
 pub(super) struct Dropped {
     runner: Arc<Runner>,
     group: Group,
-    /// The life before was stopping it.
+    /// Whether the previous incarnation had begun to stop it.
     was_ending: bool,
 }
 
-/// What has to end before the group runs by its new line, as a group of its own; nothing where nothing has.
+/// Returns the resources that must stop before the group's new definition applies, as a group of their own.
 pub(super) fn ending(before: &[Group], group: &Group) -> Option<Group> {
     let earlier = group.earlier(before)?;
     let ended = Changes::between(&earlier.resources, &group.resources).ended;
@@ -89,13 +87,13 @@ pub(super) fn ending(before: &[Group], group: &Group) -> Option<Group> {
     (!resources.is_empty()).then(|| Group { resources, ..earlier.clone() })
 }
 
-/// The groups that no line goes on with.
+/// Returns the groups in `before` that have no successor in `groups`.
 pub fn dropped(before: &[Group], groups: &[Group]) -> Vec<Group> {
     let going_on: BTreeSet<_> = groups.iter().filter_map(|group| group.earlier(before)).map(|old| old.id).collect();
     before.iter().filter(|old| !going_on.contains(&old.id)).cloned().collect()
 }
 
-/// Those, and what of them the life before was stopping.
+/// Returns the removed groups, including those that the previous incarnation was still stopping.
 pub(super) fn to_drop(
     run_dir: &Path,
     before: &[Group],
@@ -113,21 +111,22 @@ pub(super) fn to_drop(
 }
 
 impl Runner {
-    /// Stops what only the earlier line had, or has anew, if it runs here.
+    /// Stops the resources that were removed or changed since the group's previous definition.
     ///
     /// # Errors
-    /// Why something of it may still run.
-    pub(super) async fn end_earlier(&self, order: Order) -> Result<(), String> {
+    /// Returns the members that may still be running.
+    pub(super) async fn end_earlier(&self, order: Order) -> Result<(), Vec<StuckMember>> {
         let Some(earlier) = self.memory().earlier.clone() else { return Ok(()) };
-        if let Outcome::Stuck { why } = earlier.stop_members(Part::All, order, Vec::new()).await {
-            return Err(why);
+        let stuck = earlier.stop_members(Part::All, order).await;
+        if earlier.conclude_stop(Part::All, &stuck) != Outcome::Done {
+            return Err(stuck);
         }
-        // Not before it has ended: a newer job may break this off, and has to go on with it.
+        // Forget them only after the stop, so that a job that cancels this one can finish it.
         self.forget_earlier();
         Ok(())
     }
 
-    /// Does the group run here by an earlier line? What that had says nothing of a node that does not hold the group.
+    /// Whether the group is active here under its previous definition. If it is not, forgets that definition.
     pub(super) fn runs_by_earlier_line(&self) -> bool {
         let Some(earlier) = self.memory().earlier.clone() else { return false };
         let specs = [self.specs(), earlier.specs()].concat();
@@ -145,7 +144,7 @@ impl Runner {
 }
 
 impl Dropped {
-    /// Where its address is here it ran here: that goes at once, as nobody claims it any more, and the rest is stopped.
+    /// Stops the group if it was active here. Its addresses are removed first, because no node claims them any more.
     pub(super) fn stop(self) {
         let Dropped { runner, group, was_ending } = self;
         let is_here = || kernel::present(&runner.specs()).is_ok_and(|there| !there.is_empty());
@@ -154,7 +153,7 @@ impl Dropped {
         }
         runner.shared.book.iter().for_each(|book| book.begins(group.clone()));
         let key = &runner.key;
-        runner.note(Level::Notice, format!("{key} is not in haresources any more; what runs of it here is stopped"));
+        runner.note(Level::Notice, format!("{key} was removed from haresources; stopping it on this node"));
         runner.drop_addresses();
         tokio::spawn(async move {
             match runner.stop(Part::All, Order::AddressesFirst).await {

@@ -1,5 +1,4 @@
-//! The members of a group in start order, each with what runs it.
-//! Not here: running them.
+//! The members of a group in start order, each with its driver.
 
 use super::Surroundings;
 use crate::hands::agent::Agent;
@@ -8,38 +7,38 @@ use crate::hands::agent::systemd::Bus;
 use crate::hands::copy::Copies;
 use crate::hands::native::mailto::MailTo;
 use std::sync::Arc;
-use systole_config::address::AddressSpec;
+use systole_config::address::{AddressError, AddressSpec};
 use systole_config::{Configuration, Group, Resource, ResourceKind};
 
-/// What is started and stopped as one.
+/// A part of a group that is started and stopped in one step.
 #[derive(Debug)]
 pub enum Member {
-    /// Neighbouring addresses of the line: one write to the kernel.
+    /// Consecutive addresses in haresources, which are added in one netlink write.
     Addresses {
         words: Vec<String>,
         specs: Vec<AddressSpec>,
     },
     Agent(Box<Agent>),
     Mail(MailTo),
-    /// An address that cannot be understood; the group cannot start.
+    /// An invalid address, which prevents the group from starting.
     Broken {
         word: String,
-        why: String,
+        why: AddressError,
     },
 }
 
 impl Member {
-    /// It runs on every node that may take the group.
+    /// Whether the member also runs on the standby nodes.
     pub fn is_warm(&self) -> bool {
         matches!(self, Member::Agent(agent) if agent.is_warm())
     }
 
-    /// A standard binds its word on its state.
+    /// Whether a standard (OCF) defines the meaning of the member's status.
     pub fn is_exact(&self) -> bool {
         matches!(self, Member::Agent(agent) if agent.status_is_exact())
     }
 
-    /// As people speak of it: the address itself, or how many there are.
+    /// Returns a short name for display. Several addresses are shown as a count.
     pub fn short(&self) -> String {
         match self {
             Member::Addresses { specs, .. } if specs.len() > 1 => format!("{} addresses", specs.len()),
@@ -48,7 +47,7 @@ impl Member {
         }
     }
 
-    /// As written in haresources.
+    /// Returns the member as written in haresources.
     pub fn words(&self) -> String {
         match self {
             Member::Addresses { words, .. } => words.join(" "),
@@ -102,6 +101,6 @@ fn address(word: &str, arguments: &[String]) -> Member {
     let word = word.to_owned();
     match AddressSpec::parse(arguments) {
         Ok(spec) => Member::Addresses { words: vec![word], specs: vec![spec] },
-        Err(why) => Member::Broken { word, why: why.to_string() },
+        Err(why) => Member::Broken { word, why },
     }
 }

@@ -1,6 +1,5 @@
-//! In which order the members of a group are stopped: from the last in the line to the first, so that a service keeps what it
-//! stands on, its address too, until it has ended. Where another node has the addresses they go before everything else.
-//! Not here: stopping one member (stop.rs), who has the addresses (core).
+//! The order in which members stop. Normally it is the reverse of the start order, so that a service keeps its
+//! dependencies and its address until it has stopped. If another node already has the addresses, they go first.
 
 use super::member::Member;
 use super::runner::Runner;
@@ -15,7 +14,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// Members with their places, as they are to be stopped.
+    /// Returns the members with their indexes, in stop order.
     pub fn of(self, members: &[Member]) -> Vec<(usize, &Member)> {
         let mut all: Vec<_> = members.iter().enumerate().rev().collect();
         if self == Order::AddressesFirst {
@@ -26,8 +25,8 @@ impl Order {
 }
 
 impl Runner {
-    /// Heart is gone, and renews nothing: stops what may run, in the order of the line while the right to the addresses lasts.
-    /// When it ends another node may take them, whatever still runs here. True when nothing is left, verified.
+    /// Stops the group after the heart process has exited. The addresses are removed early if their lease ends, because
+    /// another node may take them then. Returns whether everything has verifiably stopped.
     pub async fn release(&self) -> bool {
         let left = self.shared.network.addresses.lock().leases.safe_for(&self.specs());
         if !self.may_run() || left.is_zero() {

@@ -1,7 +1,8 @@
-//! The preflight check, for the daemon and for `systole check`: could this node start each service and add each address, and has it
-//! disk space? Not here: how a service is checked (agent/startable), stray services (readiness/standby.rs).
+//! The preflight check, for the daemon and `systole check`: verifies that this node could start each service and add
+//! each address, and that it has disk space.
 
 use super::Surroundings;
+use super::error::Ipv6Unavailable;
 use super::member::{self, Member};
 use super::runner::Runner;
 use super::standby::StandbyFindings;
@@ -11,6 +12,7 @@ use crate::hands::agent::environment::Environment;
 use crate::hands::agent::startable::Missing;
 use crate::hands::agent::systemd::Bus;
 use crate::hands::network::kernel;
+use crate::protocol::{FindingKey, FindingKind};
 use crate::timer::Timer;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -20,12 +22,12 @@ use systole_core::readiness::Health;
 use systole_core::readiness::standby::StandbyFault;
 use tokio::time::sleep;
 
-/// A machine that boots has other things to do.
+/// The delay before the first check, to avoid adding load during boot.
 const FIRST: Timer = Timer::new("preflight-first", Duration::from_secs(20));
 const PERIOD: Timer = Timer::new("preflight-period", Duration::from_secs(60));
 /// A failed check is repeated sooner, to confirm the fault or to show its repair.
 const AGAIN: Timer = Timer::new("preflight-retry", Duration::from_secs(15));
-/// Between two services, so that many of them are no load.
+/// The pause between two services, to spread the load.
 const APART: Duration = Duration::from_millis(200);
 /// A starting service writes its pid file, its log and its state below these.
 const DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/log", "/var/lib"];
@@ -33,14 +35,17 @@ const DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/log", "/var/lib"];
 const FREE_MIN: u64 = 256 * 1024;
 
 impl Runner {
+    /// Returns this node's preflight and standby findings.
     pub fn standby(&self) -> &StandbyFindings {
         &self.shared.standby
     }
 
-    pub fn record_standby(&self, fault: StandbyFault, about: String, problem: Option<String>) -> Health {
+    /// Records the result of a preflight or standby check of this group.
+    pub fn record_standby(&self, fault: StandbyFault, about: FindingKey, problem: Option<String>) -> Health {
         self.standby().record(fault, about, Some(&self.key), problem)
     }
 
+    /// Iterates over the group's services with their member indexes.
     pub fn agents(&self) -> impl Iterator<Item = (usize, &Agent)> {
         (0..self.members.len()).filter_map(|at| Some((at, self.agent(at)?)))
     }
@@ -53,8 +58,8 @@ pub(super) async fn repeat(runners: Vec<Arc<Runner>>) {
         let mut all_passed = true;
         for runner in &runners {
             for (at, agent) in runner.agents() {
-                let problem = service_problem(&runner.key, &runner.members[..at], agent, runner.is_held()).await;
-                let about = format!("the start of {} of {}", agent.public_name(), runner.key);
+                let problem = service_problem(&runner.label, &runner.members[..at], agent, runner.is_held()).await;
+                let about = FindingKind::ServicePreflight.of(format!("{} of {}", agent.public_name(), runner.key));
                 all_passed &= runner.record_standby(StandbyFault::CannotStart, about, problem) == Health::Healthy;
                 sleep(APART).await;
             }
@@ -68,9 +73,10 @@ pub async fn once(configuration: &Configuration) -> Vec<String> {
     let (environment, bus, core) = (Arc::new(Environment::new(configuration)), Bus::default(), &configuration.core);
     let may_run_here =
         |group: &&Group| core.groups.iter().any(|its| its.id == group.id && its.nodes.contains(&core.me));
+    let labels = systole_config::labels(&configuration.groups);
     let mut problems = Vec::from_iter(full_disk().map(|why| cannot_take_over("services", &why)));
     for group in configuration.groups.iter().filter(may_run_here) {
-        let name = group.name.as_ref().unwrap_or(&group.key);
+        let name = labels.get(&group.key).unwrap_or(&group.key);
         let specs: Vec<_> = group.resources.iter().filter_map(Resource::address).collect();
         problems.extend(address_problem(&specs).map(|why| cannot_take_over(name, &why)));
         let held = kernel::present(&specs).is_ok_and(|present| !present.is_empty());
@@ -84,10 +90,12 @@ pub async fn once(configuration: &Configuration) -> Vec<String> {
     problems
 }
 
-/// `before` are the members that start first. Unless the group is `held`, a complaint that one of them is missing proves nothing.
+/// Checks one service. `before` are the members that start first; errors about their absence are ignored unless the
+/// group is active here (`held`).
 async fn service_problem(group: &str, before: &[Member], agent: &Agent, held: bool) -> Option<String> {
     let mut missing = Missing::default();
-    for member in before.iter().filter(|_| !held) {
+    let absent = if held { &[] } else { before };
+    for member in absent {
         match member {
             Member::Addresses { specs, .. } => missing.names.extend(specs.iter().map(|spec| spec.ip.to_string())),
             member => missing.add(&member.words()),
@@ -95,24 +103,21 @@ async fn service_problem(group: &str, before: &[Member], agent: &Agent, held: bo
     }
     let (what, why) = (format!("{} of {group}", agent.public_name()), agent.startable(&missing).await.err()?);
     Some(if held {
-        format!("{what} runs here, and could not be started again: {why}")
+        format!("{what} is running, but would fail to restart: {why}")
     } else {
         cannot_take_over(&what, &why)
     })
 }
 
 /// The reason why the kernel would refuse one of the addresses. A missing interface or carrier is reported by the group's fitness.
-pub fn address_problem(specs: &[AddressSpec]) -> Option<String> {
+pub fn address_problem(specs: &[AddressSpec]) -> Option<Ipv6Unavailable> {
     specs.iter().filter(|spec| spec.ip.is_ipv6()).find_map(|spec| {
         let (ip, snapshot) = (spec.ip, kernel::recent().ok()?);
         let name = &snapshot.interface(snapshot.place(spec).ok()?.index)?.name;
-        let setting = format!("net/ipv6/conf/{name}/disable_ipv6");
-        match std::fs::read_to_string(format!("/proc/sys/{setting}")) {
-            Ok(value) if value.trim() != "0" => {
-                Some(format!("{ip} needs IPv6, which is off on {name}: sysctl {setting}=0"))
-            }
+        match std::fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6")) {
+            Ok(value) if value.trim() != "0" => Some(Ipv6Unavailable::Disabled { ip, interface: name.clone() }),
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                Some(format!("{ip} needs IPv6, which {name} lacks: check its MTU and the kernel option ipv6.disable"))
+                Some(Ipv6Unavailable::Unsupported { ip, interface: name.clone() })
             }
             _ => None,
         }

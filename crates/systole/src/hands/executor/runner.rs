@@ -1,5 +1,4 @@
-//! One group with what is known of it: what runs, what was left behind, who repeats its announcements.
-//! Not here: the steps of a start or a stop.
+//! The runtime state of one group on this node, and the dispatch of its jobs. See start.rs and stop.rs for the steps.
 
 use super::Shared;
 use super::common::{self, Common, Disk};
@@ -26,30 +25,30 @@ use systole_config::address::AddressSpec;
 use systole_core::{GroupId, Input, JobKind, NodeName, Outcome, Wire};
 use tokio::time::Instant;
 
-/// Between two looks at what could not be stopped.
+/// The interval for polling a group that could not be stopped.
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
-/// Does anything of the group run here?
+/// Whether any part of a group runs on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Knowledge {
-    /// Nobody has looked yet.
+    /// The group has not been inspected yet.
     #[default]
     Unknown,
-    /// No, and that was verified.
+    /// The group is verified to be stopped.
     Nothing,
-    /// Yes, or a start was begun, or a stop failed.
+    /// The group is running, has begun to start, or failed to stop.
     Something,
 }
 
-/// What the jobs of a group remember.
+/// The state that a group keeps between jobs. Members are identified by their index.
 #[derive(Debug, Default)]
 pub struct Memory {
     pub knowledge: Knowledge,
-    /// Members that were started by us and not stopped since, by their place.
+    /// Members whose start was attempted, and that have not been stopped since.
     pub started: BTreeSet<usize>,
-    /// Those of them whose start has ended well.
+    /// The started members whose start succeeded.
     pub up: BTreeSet<usize>,
-    /// Process groups that starts left running, by the place of the member.
+    /// The process group that each member's start left running.
     pub left: BTreeMap<usize, Leftover>,
     /// The member whose failure was reported last, until it is stopped; and when.
     pub failed: Option<usize>,
@@ -58,17 +57,17 @@ pub struct Memory {
     pub let_go: BTreeSet<usize>,
     /// The warm members were started here, or found running by a start, and not stopped since.
     pub ready: bool,
-    /// Nothing of the warm members runs here, and that was verified.
+    /// Whether the warm members are verified to be stopped.
     pub cold: bool,
-    /// Members whose own word was that they run, since their last start or stop.
+    /// Members that have reported running since their last start or stop.
     pub said: BTreeSet<usize>,
-    /// The same since this program began: their status is able to say so.
+    /// Members that have reported running in this incarnation, which shows that their status works.
     pub ever_said: BTreeSet<usize>,
-    /// Members whose page was answered since this program began.
+    /// Members that have passed a health check in this incarnation.
     pub answered: BTreeSet<usize>,
-    /// Found running; heart has not said yet that it may.
+    /// Whether the group was found running, and the heart process has not yet confirmed that it may stay.
     pub adopted: bool,
-    /// What has to end before the group runs by its line, which was another one in the last life of this program.
+    /// Resources of the group's previous definition that must stop before the current one applies.
     pub earlier: Option<Arc<Runner>>,
     /// When each member's last start action ran, in clock ticks since boot. Its processes were created then.
     pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
@@ -79,12 +78,12 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Was it started here, or has it said that it runs, and was not stopped since?
+    /// Whether the member was started or reported running, and has not been stopped since.
     pub fn has_run(&self, at: usize) -> bool {
         self.started.contains(&at) || self.said.contains(&at)
     }
 
-    /// Of a member that does not run here any more, as far as this group knows.
+    /// Clears the state of a member that no longer runs for this group.
     pub fn forget(&mut self, at: usize) {
         self.started.remove(&at);
         self.up.remove(&at);
@@ -92,49 +91,52 @@ impl Memory {
         self.said.remove(&at);
     }
 
-    /// Notes that a member says that it runs: from now on its "stopped" counts.
+    /// Records that a member reported running, which makes a later "stopped" a failure.
     pub fn says(&mut self, at: usize) {
         self.said.insert(at);
         self.ever_said.insert(at);
     }
 }
 
-/// One group.
+/// Starts, stops and monitors one group.
 #[derive(Debug)]
 pub struct Runner {
     pub id: GroupId,
     pub key: String,
+    /// The name of the group in findings. Log lines use the key.
+    pub label: String,
     pub members: Vec<Member>,
     pub turn: Turn,
-    /// Services that other groups have too, by their places.
+    /// The services shared with other groups, by member index.
     pub(super) commons: BTreeMap<usize, Arc<Common>>,
     pub(super) disks: Vec<Disk>,
-    /// Where planned moves can do without a lost connection.
+    /// Connection draining for switchovers, if the group supports it.
     handover: Option<Handover>,
     pub(super) shared: Arc<Shared>,
     memory: Locked<Memory>,
 }
 
 impl Runner {
-    /// `pair`: the cluster has two nodes.
-    pub(super) fn new(group: &Group, members: Vec<Member>, shared: Arc<Shared>, pair: bool) -> Runner {
+    /// Creates the runner. `pair` is true if the cluster has two nodes.
+    pub(super) fn new(group: &Group, label: String, members: Vec<Member>, shared: Arc<Shared>, pair: bool) -> Runner {
         let (turn, memory) = (Turn::default(), Locked::default());
         let mut services = members.iter().filter(|member| matches!(member, Member::Agent(_))).peekable();
-        // What is to be started on the other node first would only be waited for longer.
+        // Draining needs every service to be warm. Otherwise it would only delay the start on the peer.
         let possible = pair && services.peek().is_some() && services.all(Member::is_warm);
         let handover =
             possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
         let (commons, disks) = (shared.commons.among(group, &members), common::disks(group, &members));
-        Runner { id: group.id, key: group.key.clone(), members, turn, commons, disks, handover, shared, memory }
+        Runner { id: group.id, key: group.key.clone(), label, members, turn, commons, disks, handover, shared, memory }
     }
 
-    /// Does a job to its end; `with`: the node from or to which the group moves by plan; `order`: of a stop.
+    /// Runs a job to completion. `with` is the peer in a switchover, and `order` applies to stops.
     pub async fn work(&self, kind: JobKind, with: Option<&NodeName>, order: Order) -> Outcome {
         if kind == JobKind::Start
             && with.is_none()
             && let Some(other) = self.shared.network.probes.overtaken(&self.specs())
         {
-            let text = format!("{}: {other} takes {} in this moment, so it is not started here", self.key, other.ip);
+            let text =
+                format!("{}: start cancelled because {other} is taking over {} at the same time", self.key, other.ip);
             self.note(Level::Warn, text);
             return Outcome::Cancelled;
         }
@@ -157,7 +159,7 @@ impl Runner {
         outcome
     }
 
-    /// A planned move of it can do without a lost connection, if the other node and the kernel do their part.
+    /// Whether a switchover can keep open connections, provided that the peer and the kernel support it.
     pub fn hands_over(&self) -> bool {
         self.handover.is_some()
     }
@@ -174,15 +176,15 @@ impl Runner {
         }
     }
 
-    /// Tells the network who has its addresses, as far as they are there.
+    /// Announces those addresses of the group that are present.
     pub fn announce(&self) -> Outcome {
         match self.shared.network.addresses.lock().announce(&self.specs()) {
             Ok(()) => Outcome::Done,
-            Err(why) => Outcome::Failed { why },
+            Err(error) => Outcome::Failed { why: error.to_string() },
         }
     }
 
-    /// Reads ahead what is slow to read.
+    /// Opens sockets and preloads metadata, so that a failover need not wait for them.
     pub async fn prepare(&self) {
         self.shared.network.addresses.lock().prepare(&self.specs());
         for member in &self.members {
@@ -192,46 +194,48 @@ impl Runner {
         }
     }
 
+    /// Locks the group's state.
     pub fn memory(&self) -> MutexGuard<'_, Memory> {
         self.memory.lock()
     }
 
+    /// Logs a line.
     pub fn note(&self, level: Level, text: String) {
         self.shared.note(level, text);
     }
 
-    /// What people should know of how a member is.
+    /// Publishes an unusual state of a member for `status`, or clears it.
     pub fn is(&self, at: usize, agent: &Agent, what: Option<What>) {
         self.shared.services.is((self.id, at), &agent.word, what);
     }
 
-    /// The same of what is being done with it, until the value is dropped.
+    /// Publishes a temporary state of a member until the returned guard is dropped.
     pub fn under_way(&self, at: usize, agent: &Agent, what: What) -> UnderWay<'_> {
         self.shared.services.under_way((self.id, at), &agent.word, what)
     }
 
-    /// For the record of the last decision about it.
+    /// Records a milestone in the timeline of the group's last decision.
     pub fn reached(&self, stage: Stage) {
         self.shared.reached(self.id, stage);
     }
 
-    /// Unless it was verified that nothing of it does.
+    /// Returns true unless all members are verified to be stopped.
     pub fn may_run(&self) -> bool {
         let memory = self.memory();
         memory.knowledge != Knowledge::Nothing || self.is_warm() && !memory.cold
     }
 
-    /// Has it members that run on every node?
+    /// Whether the group has warm members.
     pub fn is_warm(&self) -> bool {
         self.members.iter().any(Member::is_warm)
     }
 
-    /// The group is held here, or its hold is being taken or given up.
+    /// Whether the group may be active on this node, including while it starts or stops.
     pub fn is_held(&self) -> bool {
         self.memory().knowledge != Knowledge::Nothing
     }
 
-    /// The same, or `None` before anybody has looked.
+    /// Whether the group is active on this node, or `None` before the first inspection.
     pub fn is_here(&self) -> Option<bool> {
         let knowledge = self.memory().knowledge;
         (knowledge != Knowledge::Unknown).then_some(knowledge == Knowledge::Something)
@@ -246,14 +250,14 @@ impl Runner {
         self.members.iter().flat_map(of).collect()
     }
 
-    /// A script may have set routes from its addresses; neither Apache nor a unit does.
+    /// Records routes that use the group's addresses as their source. Only scripts and OCF agents set those.
     pub fn note_routes(&self) {
         if self.members.iter().any(|member| matches!(member, Member::Agent(agent) if !agent.proves_its_start())) {
             self.shared.network.addresses.lock().source_routes.learn(&self.specs());
         }
     }
 
-    /// Off with all addresses, at once; what fails here is tried again by the stop that follows.
+    /// Removes all addresses immediately. The stop that follows retries any that fail.
     pub fn drop_addresses(&self) {
         let specs = self.specs();
         let earlier = self.memory().earlier.clone();
@@ -263,19 +267,19 @@ impl Runner {
         if !specs.is_empty()
             && let Err(why) = self.shared.network.release(&specs)
         {
-            self.note(Level::Error, why);
+            self.note(Level::Error, why.to_string());
         }
     }
 
-    /// They stay for this many seconds, for the next daemon to find them.
+    /// Leaves the addresses in place for `seconds`, so that the next incarnation can adopt them.
     pub fn leave_addresses(&self, seconds: u32) {
         self.handover.iter().for_each(|handover| handover.end());
         if let Err(why) = self.shared.network.addresses.lock().leave(&self.specs(), seconds) {
-            self.note(Level::Error, format!("{why}; it may be gone before the next systoled is there"));
+            self.note(Level::Error, format!("{why}; the address may expire before the daemon has restarted"));
         }
     }
 
-    /// What another life of this program announced is announced by this one, from the moment that it is ours.
+    /// Resumes announcing adopted addresses, once the heart process has confirmed that they may stay.
     pub fn announce_adopted(&self) {
         if !self.memory().adopted {
             return;
@@ -287,7 +291,7 @@ impl Runner {
         }
     }
 
-    /// Does a machine have its addresses, and does a service answer there?
+    /// Probes whether another host has the group's addresses, and whether its web server responds.
     pub async fn probe(&self, span: Duration) -> Wire {
         let (probes, specs) = (&self.shared.network.probes, self.specs());
         match self.web_port().await {
@@ -307,7 +311,7 @@ impl Runner {
         None
     }
 
-    /// The member at that place, if it is one that can be asked.
+    /// Returns the member at index `at` if it is a service.
     pub fn agent(&self, at: usize) -> Option<&Agent> {
         match self.members.get(at) {
             Some(Member::Agent(agent)) => Some(agent),
@@ -315,23 +319,24 @@ impl Runner {
         }
     }
 
-    /// What is asked of a member besides its own word, and whether silence counts before it has answered once. Where the
-    /// group is not held its addresses are somewhere else: a warm service is asked at this node's own.
+    /// Returns a service's health check, and whether a failure counts before its first success. A standby lacks the
+    /// service addresses, so it checks a warm service on loopback.
     pub async fn question(&self, agent: &Agent) -> Option<(Question, bool)> {
         let (check, expect) = agent.check();
         let held = self.is_held();
         if let Some(check) = check {
             let question = Question::of(check, expect)?;
-            let elsewhere: Vec<IpAddr> = self.specs().iter().map(|spec| spec.ip).filter(|_| !held).collect();
+            let elsewhere: Vec<IpAddr> =
+                if held { Vec::new() } else { self.specs().iter().map(|spec| spec.ip).collect() };
             return Some((question.asked_here(&elsewhere), true));
         }
         let (bound, port) = agent.web().await?;
-        let service = self.specs().first().map(|spec| spec.ip).filter(|_| held);
+        let service = if held { self.specs().first().map(|spec| spec.ip) } else { None };
         let ip = bound.or(service).unwrap_or(Ipv4Addr::LOCALHOST.into());
         Some((Question::guessed(SocketAddr::new(ip, port), expect), false))
     }
 
-    /// Watches what runs until [`Runner::stop_watching`], or until something has failed and was reported.
+    /// Monitors the running services until one fails or [`Runner::stop_watching`] is called.
     pub fn watch(self: &Arc<Self>) {
         let runner = Arc::clone(self);
         let task = Task::spawn(async move {
@@ -343,7 +348,7 @@ impl Runner {
         self.memory().watching = Some(task);
     }
 
-    /// What could not be stopped may end by itself; that is reported, unless [`Runner::stop_watching`] comes before it.
+    /// Polls a group that failed to stop, and reports if it stops after all. [`Runner::stop_watching`] cancels this.
     pub fn await_end(self: &Arc<Self>) {
         let runner = Arc::clone(self);
         let task = Task::spawn(async move {
@@ -358,6 +363,7 @@ impl Runner {
         self.memory().watching = Some(task);
     }
 
+    /// Cancels monitoring and any running standby check.
     pub fn stop_watching(&self) {
         self.memory().watching = None;
         self.memory().standby_check = None;
@@ -371,11 +377,12 @@ impl Runner {
         }
     }
 
-    /// Is somebody at it?
+    /// Whether the periodic announcements are running.
     pub fn announces(&self) -> bool {
         self.memory().announcing.is_some()
     }
 
+    /// Cancels the periodic announcements.
     pub fn stop_announcing(&self) {
         let mut memory = self.memory();
         memory.adopted = false;

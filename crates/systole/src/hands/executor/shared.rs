@@ -1,5 +1,4 @@
-//! What all groups of this node share, and the way on which each of them tells what became of it.
-//! Not here: the groups (runner.rs).
+//! State that all groups share, and their channel to the main loop.
 
 use super::common::Commons;
 use super::lines;
@@ -13,7 +12,7 @@ use crate::text::clean;
 use systole_core::{GroupId, Input, JobId, Outcome};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// What all groups share.
+/// The context of every group's runner.
 #[derive(Debug)]
 pub struct Shared {
     pub network: Network,
@@ -21,24 +20,27 @@ pub struct Shared {
     pub services: Services,
     pub standby: StandbyFindings,
     pub commons: Commons,
-    /// Of the lines; none without a place for it.
+    /// The persisted group definitions, or `None` without a run directory.
     pub(super) book: Option<lines::Book>,
 }
 
 impl Shared {
-    /// After the main loop has gone there is nobody to tell.
+    /// Logs a line. It is dropped if the main loop has exited.
     pub fn note(&self, level: Level, text: String) {
         let _ = self.reports.send(Report::Note { level, text });
     }
 
+    /// Reports a milestone in the timeline of a group's last decision.
     pub fn reached(&self, group: GroupId, stage: Stage) {
         let _ = self.reports.send(Report::Reached { group, stage });
     }
 
+    /// Reports that a running service has failed.
     pub fn failed(&self, group: GroupId, why: String) {
         let _ = self.reports.send(Report::News(Input::ResourceFailed { group, why: clean(&why, 500) }));
     }
 
+    /// Reports the outcome of a job.
     pub fn done(&self, id: JobId, group: GroupId, outcome: Outcome) {
         let _ = self.reports.send(Report::News(Input::JobDone { id, group, outcome }));
     }

@@ -1,9 +1,8 @@
-//! The findings of a node's checks of itself.
-//! Not here: the checks (preflight.rs, readiness/standby.rs).
+//! Reports the results of preflight and standby checks as findings.
 
 use crate::hands::task::Locked;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKey};
 use systole_core::readiness::Health;
 use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::sync::mpsc::UnboundedSender;
@@ -16,15 +15,22 @@ pub struct StandbyFindings {
 }
 
 impl StandbyFindings {
+    /// Starts without any findings.
     pub fn new(reports: UnboundedSender<Report>) -> StandbyFindings {
         StandbyFindings { evidence: Locked::default(), reports }
     }
 
-    /// Without the key of a `group`, the problem concerns all.
-    pub fn record(&self, fault: StandbyFault, about: String, group: Option<&str>, problem: Option<String>) -> Health {
+    /// Records the result of one check. Without a `group` key, the problem affects all groups.
+    pub fn record(
+        &self,
+        fault: StandbyFault,
+        about: FindingKey,
+        group: Option<&str>,
+        problem: Option<String>,
+    ) -> Health {
         let mut evidence = self.evidence.lock();
-        let was_suspect = evidence.suspects(fault, &about);
-        let health = evidence.record(fault, &about, problem.as_deref());
+        let was_suspect = evidence.suspects(fault, &about.identifier());
+        let health = evidence.record(fault, &about.identifier(), problem.as_deref());
         let group = group.map(str::to_owned);
         let report = match problem {
             Some(text) if health == Health::Failed => {
@@ -38,6 +44,7 @@ impl StandbyFindings {
     }
 }
 
-pub fn cannot_take_over(what: &str, why: &str) -> String {
-    format!("{what} could not be started here, should this node have to take over: {why}")
+/// Returns the text of the finding for a failed preflight check.
+pub fn cannot_take_over(what: &str, why: &dyn std::fmt::Display) -> String {
+    format!("{what} would fail to start on this node in a failover: {why}")
 }

@@ -1,7 +1,8 @@
-//! Starting a group: left to right, what runs already is skipped, the first failure undoes everything.
-//! Not here: stopping (stop.rs), which the undo uses.
+//! Starts a group's members from left to right, skipping those that already run. The first failure rolls back the whole
+//! group.
 
 use super::common::Handling;
+use super::error::{MemberStartError, StuckMember, UnverifiedStart, stop_outcome};
 use super::member::Member;
 use super::order::Order;
 use super::preflight::address_problem;
@@ -18,18 +19,18 @@ use std::time::Duration;
 use systole_core::Outcome;
 use systole_sys::wait::monotonic_ns;
 
-/// How often a start is repeated that somebody else has killed. If the killing goes on, the start has failed.
+/// How many times a start is retried after being killed from outside.
 const KILLED_MAX: usize = 2;
 /// After a failed start, a primary waits this long for the peer to catch up. Then the start is tried again here.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 impl Runner {
-    /// Starts what is warm, and nothing else.
+    /// Starts only the warm members.
     pub async fn warm(&self) -> Outcome {
         self.memory().cold = false;
-        if let Err(why) = self.stop_failed().await {
-            return Outcome::Stuck { why };
+        if let Err(stuck) = self.stop_failed().await {
+            return stop_outcome(&[stuck]);
         }
         let mut failed = None;
         for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.is_warm()) {
@@ -39,7 +40,7 @@ impl Runner {
             }
         }
         let failed = match failed {
-            None => self.verify().await.err().map(|(_, why)| why),
+            None => self.verify().await.err().map(|error| error.to_string()),
             failed => failed,
         };
         let Some(why) = failed else {
@@ -50,21 +51,22 @@ impl Runner {
             Some(cure) => format!("{why}; {cure}"),
             None => why,
         };
-        self.note(Level::Error, format!("{why}; stopping what is warm of {}", self.key));
+        self.note(Level::Error, format!("{why}; stopping the warm services of {}", self.key));
         match self.stop(Part::Warm, Order::OfTheLine).await {
-            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; and then: {left}") },
+            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; the rollback also failed: {left}") },
             _ => Outcome::Failed { why },
         }
     }
 
+    /// Starts the whole group, or restarts it from its failed member on.
     pub async fn start(&self) -> Outcome {
         let was_held = std::mem::replace(&mut self.memory().knowledge, Knowledge::Something) == Knowledge::Something;
         let restarted = match self.stop_failed().await {
             Ok(restarted) => restarted,
-            Err(why) => return Outcome::Stuck { why },
+            Err(stuck) => return stop_outcome(&[stuck]),
         };
-        if let Err(why) = self.end_earlier(Order::OfTheLine).await {
-            return Outcome::Stuck { why };
+        if let Err(stuck) = self.end_earlier(Order::OfTheLine).await {
+            return stop_outcome(&stuck);
         }
         let mut changed = !was_held;
         for (at, member) in self.members.iter().enumerate() {
@@ -73,8 +75,8 @@ impl Runner {
                 Err(why) => return self.undo(at, format!("{}: {why}", member.words())).await,
             }
         }
-        if let Err((at, why)) = self.verify().await {
-            return self.undo(at, why).await;
+        if let Err(error) = self.verify().await {
+            return self.undo(error.at, error.to_string()).await;
         }
         self.memory().ready = self.is_warm();
         self.note_routes();
@@ -82,11 +84,11 @@ impl Runner {
         Outcome::Done
     }
 
-    /// Stops the member that failed while it ran, and what was started after it; what it stands on, as the address, stays.
-    /// True when there was one.
-    async fn stop_failed(&self) -> Result<bool, String> {
+    /// Stops the failed member and those after it, for a restart. Earlier members, such as the address, stay up.
+    /// Returns whether a member had failed.
+    async fn stop_failed(&self) -> Result<bool, StuckMember> {
         let Some(failed) = self.memory().failed else { return Ok(false) };
-        // Where the group is not held nothing but its warm members runs.
+        // On a standby only the warm members run.
         let held = self.is_held();
         for (at, member) in self.members.iter().enumerate().skip(failed).rev() {
             if !matches!(member, Member::Mail(_)) && (held || member.is_warm()) {
@@ -97,15 +99,17 @@ impl Runner {
         Ok(true)
     }
 
-    /// True when something was started, false when it ran already.
-    async fn start_member(&self, at: usize, member: &Member, changed: bool) -> Result<bool, String> {
+    /// Starts one member. Returns false if it was already running.
+    async fn start_member(&self, at: usize, member: &Member, changed: bool) -> Result<bool, MemberStartError> {
         match member {
-            Member::Broken { why, .. } => Err(why.clone()),
+            Member::Broken { why, .. } => Err(why.clone().into()),
             Member::Addresses { specs, .. } => {
-                let taken =
-                    self.shared.network.take(specs).await.map_err(|why| address_problem(specs).unwrap_or(why))?;
+                let taken = self.shared.network.take(specs).await.map_err(|error| match address_problem(specs) {
+                    Some(cause) => MemberStartError::Ipv6(cause),
+                    None => MemberStartError::Network(error),
+                })?;
                 if let Some(why) = taken.unannounced {
-                    self.note(Level::Warn, why);
+                    self.note(Level::Warn, why.to_string());
                 }
                 for (mark, at_ns) in [(Mark::AddressUp, taken.up_ns), (Mark::Announced, taken.announced_ns)] {
                     self.reached(Stage { mark, of: Some(member.short()), at_ns, took_ns: None });
@@ -118,28 +122,28 @@ impl Runner {
                 }
                 Ok(false)
             }
-            // It has run and was watched up to now; if it has died since, that is seen as soon as it is watched again.
+            // The warm service was monitored until this job began. If it has died since, monitoring will notice.
             Member::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
             Member::Agent(agent) => {
                 let handling = self.handle(at).await;
                 self.memory().let_go.remove(&at);
                 self.learn_of_others(at);
                 let started = self.start_agent(at, agent).await;
-                Handling::end(handling, started == Ok(true));
+                Handling::end(handling, matches!(started, Ok(true)));
                 started
             }
         }
     }
 
-    async fn start_agent(&self, at: usize, agent: &Agent) -> Result<bool, String> {
+    async fn start_agent(&self, at: usize, agent: &Agent) -> Result<bool, MemberStartError> {
         let begun_ns = monotonic_ns();
         let _told = self.under_way(at, agent, What::Starting);
         match agent.status(&self.turn).await {
             State::Running | State::Degraded(_) => return Ok(false),
-            State::Absent(why) => return Err(why),
-            // A start is idempotent; if the trouble is real, it fails and says why.
+            State::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
+            // Starting is idempotent, and reports the cause if the fault is real.
             State::Unknown(why) | State::Halfway(why) => self.note(Level::Warn, format!("{}: {why}", agent.word)),
-            // What cannot say that it runs would run twice.
+            // Do not start a service twice just because its status is inconclusive.
             State::Mute if self.memory().up.contains(&at) => return Ok(false),
             State::Stopped | State::Mute => {}
         }
@@ -150,13 +154,12 @@ impl Runner {
         let first_tick = ticks_now();
         let mut started = self.start_until_it_is_let(agent).await?;
         if agent.came_to_nothing(&self.turn).await {
-            let why = "its start succeeded, but it says that it does not run, and nothing of it lives";
-            self.note(Level::Warn, format!("{}: {why}; it is started again", agent.word));
-            // Where systemd runs the script, it calls the unit active still, and a start would do nothing.
+            self.note(Level::Warn, format!("{}: {}; retrying", agent.word, MemberStartError::Exited));
+            // Stop first: if systemd runs the script, the unit is still active and a start would do nothing.
             let _ = agent.stop(agent.stop_limit().await, &self.turn).await;
             started = self.start_until_it_is_let(agent).await?;
             if agent.came_to_nothing(&self.turn).await {
-                return Err(why.to_owned());
+                return Err(MemberStartError::Exited);
             }
         }
         self.reached(Stage::worked(Mark::Started, agent.word.clone(), begun_ns));
@@ -169,31 +172,28 @@ impl Runner {
         Ok(true)
     }
 
-    /// What somebody else has killed is started again.
-    async fn start_until_it_is_let(&self, agent: &Agent) -> Result<Started, String> {
+    /// Runs the start action, and retries if it is killed from outside.
+    async fn start_until_it_is_let(&self, agent: &Agent) -> Result<Started, MemberStartError> {
         let mut started = agent.start(&self.turn).await;
         for _ in 0..KILLED_MAX {
             let Err(failure @ Failure { killed: true, .. }) = &started else { break };
-            self.note(
-                Level::Warn,
-                format!("{}: {failure}; that was not its own fault, and it is started again", agent.word),
-            );
+            self.note(Level::Warn, format!("{}: {failure}; it was killed by another process, retrying", agent.word));
             started = agent.start(&self.turn).await;
         }
         match started {
             Ok(started) => Ok(started),
-            // Somebody else may have started it meanwhile, and ours found its place taken.
+            // The start may have failed because something else started the service meanwhile.
             Err(failure) if matches!(agent.status(&self.turn).await, State::Running | State::Degraded(_)) => {
-                self.note(Level::Warn, format!("{}: {failure}; but it runs, and is taken as it is", agent.word));
+                self.note(Level::Warn, format!("{}: {failure}; ignored because the service is running", agent.word));
                 Ok(Started::default())
             }
-            Err(failure) => Err(failure.to_string()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
-    /// An agent's word that it started is checked by its own word on its state. Only where both are bound by a
-    /// standard (OCF) is a contradiction a failure; scripts may be slow to write a pid file, or know no status.
-    async fn verify(&self) -> Result<(), (usize, String)> {
+    /// Verifies each started service by its status. A mismatch is a failure only for OCF agents, because scripts may be
+    /// slow to write a pid file or may lack `status`.
+    async fn verify(&self) -> Result<(), UnverifiedStart> {
         let started = self.memory().started.clone();
         for (at, member) in self.members.iter().enumerate() {
             let Member::Agent(agent) = member else { continue };
@@ -204,23 +204,24 @@ impl Runner {
             {
                 continue;
             }
-            let why = match agent.status(&self.turn).await {
+            let error = match agent.status(&self.turn).await {
                 State::Running | State::Degraded(_) => {
-                    // Where its own word is all that it is watched by, this is the first one.
+                    // If `status` is the only health check, this is its first success.
                     if agent.interval().await.is_some() {
                         self.reached(Stage::answered(agent.word.clone()));
                     }
                     continue;
                 }
-                State::Stopped | State::Mute => "its start succeeded, but it says that it does not run".to_owned(),
-                State::Absent(why) | State::Unknown(why) | State::Halfway(why) => {
-                    format!("its start succeeded, but {why}")
+                State::Stopped | State::Mute => MemberStartError::NotRunning,
+                State::Absent(status) | State::Unknown(status) | State::Halfway(status) => {
+                    MemberStartError::Unconfirmed { status }
                 }
             };
+            let unverified = UnverifiedStart { at, member: agent.word.clone(), error };
             if agent.status_is_exact() {
-                return Err((at, format!("{}: {why}", agent.word)));
+                return Err(unverified);
             }
-            self.note(Level::Warn, format!("{}: {why}", agent.word));
+            self.note(Level::Warn, unverified.to_string());
         }
         Ok(())
     }
@@ -235,21 +236,21 @@ impl Runner {
         }
     }
 
-    /// Stops what was started, the failed one included as it may be half there, and whatever stands right of it
-    /// and runs all the same.
+    /// Rolls back a failed start. Stops the started members, the failed one, which may be partly up, and any later
+    /// member that is running.
     async fn undo(&self, failed: usize, why: String) -> Outcome {
         self.let_peer_catch_up(failed, &why).await;
-        self.note(Level::Error, format!("{why}; stopping what was started of {}", self.key));
+        self.note(Level::Error, format!("{why}; rolling back the start of {}", self.key));
         let mut stuck = Vec::new();
         for (at, member) in self.members.iter().enumerate().rev() {
-            // What we have started and cannot be asked may run.
+            // A member that we started may be running even if its status does not show it.
             if at > failed && !self.memory().started.contains(&at) && self.is_idle(at, member).await {
                 continue;
             }
             stuck.extend(self.stop_member(at, member, true, Cause::From(0)).await.err());
         }
-        match self.conclude_stop(Part::All, stuck) {
-            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; and then: {left}") },
+        match self.conclude_stop(Part::All, &stuck) {
+            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; the rollback also failed: {left}") },
             _ => Outcome::Failed { why },
         }
     }

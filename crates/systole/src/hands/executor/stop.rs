@@ -1,7 +1,8 @@
-//! Stopping a group: right to left, on past failures; each stop tried until its deadline, then by force.
-//! Not here: what follows when something still runs (core: blocked, or fenced).
+//! Stops a group's members from right to left, continuing after failures. Each stop is retried until its timeout, and
+//! then the service's processes are killed.
 
 use super::common::{Disk, Handling};
+use super::error::{MemberStopError, StuckMember, stop_outcome};
 use super::member::Member;
 use super::order::Order;
 use super::runner::{Knowledge, Runner};
@@ -18,22 +19,22 @@ use systole_core::Outcome;
 use systole_sys::wait::monotonic_ns;
 use tokio::time::Instant;
 
-/// Between two attempts, as Heartbeat has it; the first retry comes sooner, as many troubles are short.
+/// The delays between stop attempts. The last is Heartbeat's; the first are shorter because many faults are brief.
 const RETRY: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
-/// No other try is begun after this time.
+/// No new attempt starts after this time.
 const TRIES: Duration = Duration::from_secs(60);
-/// How long the processes that an agent left may take to obey TERM, and then to die of KILL.
+/// How long to wait for a service's processes to exit after SIGTERM, and again after SIGKILL.
 const OBEY: Duration = Duration::from_secs(5);
-/// How often it is looked at.
+/// The polling interval while waiting for them.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// What of a group is stopped.
+/// The members that a stop applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
     All,
-    /// What runs on the holder alone.
+    /// Members that run only on the active node.
     Moving,
-    /// What runs on every node.
+    /// Members that run on every node.
     Warm,
 }
 
@@ -50,20 +51,24 @@ impl Part {
 /// Why a member is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// It has failed, and is started again.
+    /// The member has failed and will be restarted.
     Failed,
-    /// Everything from that place in the line on is stopped.
+    /// All members from this index on are being stopped.
     From(usize),
 }
 
 impl Runner {
+    /// Stops the members in `part`, after any resources that were removed from the group.
     pub async fn stop(&self, part: Part, order: Order) -> Outcome {
         let earlier = if part == Part::Warm { Ok(()) } else { self.end_earlier(order).await };
-        self.stop_members(part, order, earlier.err().into_iter().collect()).await
+        let mut stuck = earlier.err().unwrap_or_default();
+        stuck.extend(self.stop_members(part, order).await);
+        self.conclude_stop(part, &stuck)
     }
 
-    /// `stuck`: what could not be stopped before them.
-    pub async fn stop_members(&self, part: Part, order: Order, mut stuck: Vec<String>) -> Outcome {
+    /// Stops the members in `part`, continuing after failures. Returns those that may still be running.
+    pub async fn stop_members(&self, part: Part, order: Order) -> Vec<StuckMember> {
+        let mut stuck = Vec::new();
         let was_held = self.memory().knowledge == Knowledge::Something;
         for (at, member) in order.of(&self.members).into_iter().filter(|(_, member)| part.has(member)) {
             let begun_ns = monotonic_ns();
@@ -72,11 +77,11 @@ impl Runner {
                 self.reached(Stage::worked(Mark::Stopped, member.short(), begun_ns));
             }
         }
-        self.conclude_stop(part, stuck)
+        stuck
     }
 
-    /// Writes down how it ended.
-    pub fn conclude_stop(&self, part: Part, stuck: Vec<String>) -> Outcome {
+    /// Records the result of a stop, and returns the job's outcome.
+    pub fn conclude_stop(&self, part: Part, stuck: &[StuckMember]) -> Outcome {
         let mut memory = self.memory();
         if part != Part::Warm {
             memory.knowledge = if stuck.is_empty() { Knowledge::Nothing } else { Knowledge::Something };
@@ -84,13 +89,21 @@ impl Runner {
         if part != Part::Moving {
             memory.cold = stuck.is_empty();
         }
-        if stuck.is_empty() { Outcome::Done } else { Outcome::Stuck { why: stuck.join("; ") } }
+        stop_outcome(stuck)
     }
 
+    /// Stops one member.
+    ///
     /// # Errors
-    /// Why it may still run.
-    pub async fn stop_member(&self, at: usize, member: &Member, was_held: bool, cause: Cause) -> Result<(), String> {
-        let why = match member {
+    /// Fails if the member may still be running.
+    pub async fn stop_member(
+        &self,
+        at: usize,
+        member: &Member,
+        was_held: bool,
+        cause: Cause,
+    ) -> Result<(), StuckMember> {
+        let result = match member {
             Member::Broken { .. } => Ok(()),
             Member::Mail(mail) => {
                 if was_held {
@@ -100,7 +113,7 @@ impl Runner {
             }
             Member::Addresses { specs, .. } => {
                 self.stop_announcing();
-                self.shared.network.release(specs)
+                self.shared.network.release(specs).map_err(MemberStopError::Network)
             }
             Member::Agent(agent) => {
                 let handling = self.handle(at).await;
@@ -110,19 +123,19 @@ impl Runner {
                 stopped
             }
         };
-        why.map_err(|why| format!("{}: {why}", member.words()))
+        result.map_err(|error| StuckMember::new(member, error))
     }
 
-    /// Is it left running, as another group here has the same service? A disk of one machine never is, as another node is about to
-    /// have it, and neither is what stands on one that goes.
+    /// Leaves a shared service running if another group needs it, and returns whether it did. An exclusive disk always
+    /// stops, because another node is about to use it. So does a service that depends on a stopping disk.
     fn runs_on(&self, at: usize, agent: &Agent, cause: Cause) -> bool {
         let Some(other) = self.other_user(at) else { return false };
         let (stays, why) = match cause {
-            Cause::Failed => (self.is_mended(at), "was started again already, as it failed for"),
+            Cause::Failed => (self.is_mended(at), "was already restarted for group"),
             Cause::From(first) => {
                 let goes = |disk: &Disk| disk.of_one || disk.at < at && self.other_user(disk.at).is_none();
                 let below = self.disks.iter().filter(|disk| (first..=at).contains(&disk.at));
-                (!below.into_iter().any(goes), "runs on for")
+                (!below.into_iter().any(goes), "keeps running for group")
             }
         };
         if stays {
@@ -135,7 +148,7 @@ impl Runner {
         stays
     }
 
-    async fn stop_agent(&self, at: usize, agent: &Agent) -> Result<(), String> {
+    async fn stop_agent(&self, at: usize, agent: &Agent) -> Result<(), MemberStopError> {
         let _told = self.under_way(at, agent, What::Stopping);
         self.is(at, agent, None);
         let result = match self.try_to_stop(at, agent).await {
@@ -144,7 +157,10 @@ impl Runner {
         };
         let result = match result {
             Err(why) if agent.ignores_failed_stops() => {
-                let text = format!("{}: {why}; it may still run, and counts as stopped (stop-fail ignore)", agent.word);
+                let text = format!(
+                    "{}: {why}; it may still be running, but is treated as stopped (stop-fail ignore)",
+                    agent.word
+                );
                 self.note(Level::Crit, text);
                 Ok(())
             }
@@ -160,15 +176,15 @@ impl Runner {
         result
     }
 
-    /// Tries until the deadline. Neither a success nor a failure of a stop is believed without a look at the state.
-    async fn try_to_stop(&self, at: usize, agent: &Agent) -> Result<(), String> {
+    /// Retries the stop until its timeout. Each result, good or bad, is verified by the service's status.
+    async fn try_to_stop(&self, at: usize, agent: &Agent) -> Result<(), MemberStopError> {
         let has_failed = self.memory().failed == Some(at);
-        let limit = match agent.patience_with_the_failed().filter(|_| has_failed) {
-            Some(short) => short,
-            None => agent.stop_limit().await,
+        let limit = match agent.patience_with_the_failed() {
+            Some(short) if has_failed => short,
+            _ => agent.stop_limit().await,
         };
         let begun = Instant::now();
-        // A stop may need long; one that fails at once is not tried for that long.
+        // One attempt may use the whole timeout, but quick failures are not retried for that long.
         let (end, last) = (begun + limit, begun + limit.min(TRIES));
         let (mut pauses, mut before) = (pauses(), None);
         self.note(Level::Info, format!("Running {}", agent.command(Action::Stop)));
@@ -180,29 +196,33 @@ impl Runner {
                     return Ok(());
                 }
                 (Ok(_), State::Unknown(why)) => {
-                    self.note(Level::Warn, format!("{}: its stop succeeded, and that is believed: {why}", agent.word));
+                    self.note(
+                        Level::Warn,
+                        format!("{}: stop succeeded but cannot be verified, assuming it is stopped: {why}", agent.word),
+                    );
                     return Ok(());
                 }
-                // It says nothing, and what its start left lives.
+                // The status is inconclusive, but processes from the start are still alive.
                 (Err(failure), State::Mute) if self.memory().left.get(&at).is_some_and(Leftover::lives) => {
-                    failure.to_string()
+                    MemberStopError::Action(failure)
                 }
                 (Err(failure), State::Stopped | State::Mute) => {
-                    self.note(Level::Warn, format!("{}: {failure}; but it says that it does not run", agent.word));
+                    self.note(
+                        Level::Warn,
+                        format!("{}: {failure}; ignored because the service is not running", agent.word),
+                    );
                     return Ok(());
                 }
                 (_, State::Absent(why)) if !self.memory().has_run(at) => {
                     self.note(Level::Warn, format!("{}: nothing to stop: {why}", agent.word));
                     return Ok(());
                 }
-                (Ok(_), State::Running | State::Degraded(_)) => {
-                    "its stop succeeded, but it says that it still runs".to_owned()
-                }
-                (Ok(_), State::Halfway(why) | State::Absent(why)) => why,
-                (Err(failure), _) => failure.to_string(),
+                (Ok(_), State::Running | State::Degraded(_)) => MemberStopError::StillRunning,
+                (Ok(_), State::Halfway(status) | State::Absent(status)) => MemberStopError::Unconfirmed { status },
+                (Err(failure), _) => MemberStopError::Action(failure),
             };
-            // What was cut off because too little time was left says nothing of the service.
-            let why = before.take().filter(|_| Instant::now() >= end).unwrap_or(why);
+            // If the timeout cut this attempt short, the previous error is more informative.
+            let why = if Instant::now() >= end { before.take().unwrap_or(why) } else { why };
             let pause = pauses.next().unwrap_or_default();
             if Instant::now() + pause >= last {
                 return Err(why);
@@ -213,18 +233,18 @@ impl Runner {
         }
     }
 
-    /// TERM, then KILL, to the process group that its start left; then its own word decides.
-    async fn force(&self, at: usize, agent: &Agent, why: String) -> Result<(), String> {
+    /// Sends SIGTERM and then SIGKILL to the processes from the service's start, and checks its status again.
+    async fn force(&self, at: usize, agent: &Agent, why: MemberStopError) -> Result<(), MemberStopError> {
         let left = self.memory().left.get(&at).cloned();
         let Some(left) = left.filter(Leftover::lives) else { return Err(why) };
-        self.note(Level::Error, format!("{}: {why}; ending its processes by force", agent.word));
+        self.note(Level::Error, format!("{}: {why}; killing its processes", agent.word));
         let gone = || poll_until(OBEY, LOOK, || !left.lives());
         left.signal(Signal::TERM);
         if !gone().await {
             left.signal(Signal::KILL);
             gone().await;
         }
-        // The dead may be seen as living until init has reaped them.
+        // Zombies may look alive until init has reaped them.
         let end = Instant::now() + OBEY;
         for pause in pauses() {
             if matches!(agent.status(&self.turn).await, State::Stopped | State::Mute) {
@@ -238,13 +258,14 @@ impl Runner {
         Err(why)
     }
 
-    /// What an agent printed belongs into the debug log.
+    /// Writes an agent's output to the debug log.
     pub fn heard(&self, agent: &Agent, action: Action, said: &str) {
         if !said.is_empty() {
-            self.note(Level::Debug, format!("{} {} said: {said}", agent.word, action.word()));
+            self.note(Level::Debug, format!("{} {} output: {said}", agent.word, action.word()));
         }
     }
 
+    /// Sends a `MailTo` notification in the background.
     pub fn send(&self, mail: &MailTo, occasion: Occasion) {
         let shared = std::sync::Arc::clone(&self.shared);
         mail.send(occasion, move |level, text| shared.note(level, text));

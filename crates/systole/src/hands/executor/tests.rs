@@ -1,4 +1,4 @@
-//! Tests of `hands::executor`; what it promises, seen from outside.
+//! Tests of the executor, with real scripts.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{Bench, LONG, LONG_LIMITS, Stage, UNTIL_TIMEOUT_IS_ARMED, in_private_network, resource};
@@ -122,7 +122,7 @@ fn a1_an_undo_also_ends_what_ran_before_right_of_the_failure() {
     });
 }
 
-/// It would run twice after each failure of what stands right of it.
+/// Otherwise each failure of a later member would start another instance.
 #[test]
 fn what_cannot_say_that_it_runs_is_started_once_and_stopped_in_the_end() {
     in_private_network(|| async {
@@ -205,7 +205,7 @@ fn a3_a_stop_that_only_says_so_is_not_believed() {
         let _time = bench.virtual_time();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let why = stuck(bench.work(0, JobKind::Stop).await);
-        assert_eq!(why, "liar: its stop succeeded, but it says that it still runs");
+        assert_eq!(why, "liar: stop succeeded, but the service is still running");
     });
 }
 
@@ -243,7 +243,7 @@ fn a4_what_a_start_left_is_ended_by_force_when_its_stop_fails() {
         assert!(lives(&stage, "pid"));
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert!(!lives(&stage, "pid"));
-        assert!(bench.notes.iter().any(|note| note.contains("by force")), "{:?}", bench.notes);
+        assert!(bench.notes.iter().any(|note| note.contains("killing its processes")), "{:?}", bench.notes);
     });
 }
 
@@ -264,7 +264,7 @@ fn a4_a_hung_start_is_killed_at_its_deadline_and_blocks_only_its_group() {
         skip_time(LONG).await;
         let (id, outcome) = bench.next_done().await;
         assert_eq!(id, first);
-        assert!(failed(outcome).contains("did not end within 60s and was killed"));
+        assert!(failed(outcome).contains("timed out after 60s and was killed"));
         until("all of it dead", || !lives(&stage, "pid") && !lives(&stage, "deep")).await;
     });
 }
@@ -326,10 +326,10 @@ fn a6_a_start_that_only_says_so_is_told() {
         let stage = Stage::new();
         let mut bench = Bench::new(vec![vec![stage.agent("liar", "[ $action = start ] && exit 0")]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        bench.note("its start succeeded, but it says that it does not run").await;
+        bench.note("start succeeded, but the service is not running").await;
         let dies = stage.agent("dies", "[ $action = start ] && kill -9 $$");
         let mut bench = Bench::new(vec![vec![dies]], &usual());
-        assert_eq!(failed(bench.work(0, JobKind::Start).await), "dies: start failed with killed by signal 9");
+        assert_eq!(failed(bench.work(0, JobKind::Start).await), "dies: start failed with signal 9");
     });
 }
 
@@ -339,7 +339,7 @@ fn lsb_scripts_are_judged_by_exit_codes() {
         let stage = Stage::new();
         let path = stage.path("lsb");
         let flag = stage.path("flag").display().to_string();
-        // The words lie on purpose; only the codes count.
+        // The output is deliberately wrong: only exit codes count.
         write_script(
             &path,
             &format!(

@@ -1,4 +1,4 @@
-//! Pages and programs that say yes, no, or nothing that could be understood.
+//! Tests of leader checks by HTTP and by program.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{Stage, VirtualTime, cable, in_private_network, ip, write_script};
@@ -11,7 +11,7 @@ fn url(port: u16) -> Url {
     Url { host: "127.0.0.1".into(), port, path: "/primary".into() }
 }
 
-/// Answers one question with that, and gives what it was asked.
+/// Answers one request with `with`, and returns the request.
 async fn serve(listener: &TcpListener, with: &str) -> String {
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut asked = Vec::new();
@@ -29,16 +29,16 @@ async fn two_hundred_is_yes_any_other_answer_no_and_none_nothing() {
     let port = listener.local_addr().unwrap().port();
     for (with, lead, said) in [
         ("HTTP/1.0 200 OK\r\n\r\n{}", Lead::Here, "PAGE answers 200 OK"),
-        ("HTTP/1.1 503 Service Unavailable\r\n", Lead::NotHere, "PAGE answers 503 Service Unavailable, and not 200"),
-        ("HTTP/1.1 404\r\n\r\n", Lead::NotHere, "PAGE answers 404, and not 200"),
-        ("hello\r\n", Lead::Unclear, "what answers at PAGE is no web server"),
+        ("HTTP/1.1 503 Service Unavailable\r\n", Lead::NotHere, "PAGE answers 503 Service Unavailable, expected 200"),
+        ("HTTP/1.1 404\r\n\r\n", Lead::NotHere, "PAGE answers 404, expected 200"),
+        ("hello\r\n", Lead::Unclear, "PAGE did not send an HTTP response"),
     ] {
         let page_url = url(port);
         let (found, asked) = tokio::join!(page(&page_url), serve(&listener, with));
         assert!(asked.starts_with("GET /primary HTTP/1.0\r\n"), "{asked}");
         assert_eq!((found.0, &*found.1.replace(&format!("http://{page_url}"), "PAGE")), (lead, said));
     }
-    // Not only closed: a process that another test is just starting has a copy of it.
+    // Closing is not enough: a process that another test is spawning may hold a copy of the socket.
     rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).unwrap();
     let (lead, said) = page(&url(port)).await;
     assert!(lead == Lead::Unclear && said.contains("refused"), "{said}");
@@ -68,7 +68,7 @@ async fn a_program_says_it_as_grep_does_and_heart_hears_what_changes() {
     let group = GroupId::of_key("x");
     let task = tokio::spawn(follow(group, Check::Cmd(path.clone()), tell));
     for (next, lead, code) in [("1\n", Lead::Here, 0), ("2\n", Lead::NotHere, 1), ("0\n", Lead::Unclear, 2)] {
-        let said = format!("{} gave exit code {code}", path.display());
+        let said = format!("{} ended with exit code {code}", path.display());
         assert_eq!(reports.recv().await, Some(Report::News(Input::Followed { group, lead, said })));
         std::fs::write(stage.path("code"), next).unwrap();
         // Timers are rounded up to a millisecond.

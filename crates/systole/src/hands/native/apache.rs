@@ -1,10 +1,11 @@
-//! Apache without its init script, which sleeps a second in start and in stop.
-//! Here: start, stop, status, and the remains of a killed one. Not here: where it lies (layout.rs).
+//! The built-in Apache driver. It avoids the init script, which sleeps for a second in both start and stop.
 //!
-//! It is started in the foreground: every error until it serves is then an exit of our child with a message,
-//! and its process number is known at once. It stays when this process ends; its pid file finds it again.
+//! Apache runs in the foreground, so its pid is known at once and every start-up error is a child exit with a message.
+//! It outlives this process, and is found again by its pid file.
 
 mod layout;
+
+pub use layout::LayoutError;
 
 use crate::hands::agent::process::{Call, Turn};
 use crate::hands::agent::{Action, Failure, Started, State, readiness};
@@ -22,22 +23,28 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// How often a starting Apache is looked at; Debian's serves after some 20 ms.
+/// The polling interval during a start. Debian's Apache is ready after about 20 ms.
 const LOOK: Duration = Duration::from_millis(1);
-/// The part of the time for a stop that is kept for KILL.
+/// The part of the stop timeout that is reserved for SIGKILL.
 const FOR_KILL: Duration = Duration::from_secs(2);
-/// Before another look at what could not be looked at.
+/// The delay before retrying when monitoring cannot be set up.
 const UNREADABLE: Duration = Duration::from_secs(1);
-/// Open files, as apache2ctl sets it.
+/// The limit on open files, the same as apache2ctl sets.
 const OPEN_FILES: u64 = 8192;
 
-/// One Apache.
+/// One Apache instance.
 #[derive(Debug)]
 pub struct Apache {
     configuration: Option<String>,
     layout: Mutex<Option<Arc<Layout>>>,
-    /// TERM was sent: what still lives is about to end and must not be taken for running.
+    /// Whether SIGTERM was sent. Remaining processes are then about to exit, and do not count as running.
     stopping: AtomicBool,
+}
+
+impl From<LayoutError> for Failure {
+    fn from(error: LayoutError) -> Failure {
+        Failure::from(error.to_string())
+    }
 }
 
 impl Apache {
@@ -52,7 +59,7 @@ impl Apache {
         let _ = self.layout().await;
     }
 
-    async fn layout(&self) -> Result<Arc<Layout>, String> {
+    async fn layout(&self) -> Result<Arc<Layout>, LayoutError> {
         let mut known = self.layout.lock().await;
         if let Some(layout) = known.as_ref().filter(|layout| layout.is_current()) {
             return Ok(Arc::clone(layout));
@@ -61,68 +68,69 @@ impl Apache {
         Ok(Arc::clone(known.insert(new)))
     }
 
-    /// The same for what may run: as last read, where somebody has just made its settings unreadable.
-    async fn last_layout(&self) -> Result<Arc<Layout>, String> {
+    /// Returns the current layout, or the cached one if the settings have become unreadable while Apache may be
+    /// running.
+    async fn last_layout(&self) -> Result<Arc<Layout>, LayoutError> {
         match self.layout().await {
             Err(why) => self.layout.lock().await.clone().ok_or(why),
             layout => layout,
         }
     }
 
-    /// Asks it whether its settings are in order.
+    /// Returns the command that tests Apache's configuration.
     ///
     /// # Errors
-    /// They cannot be read, or it is not installed.
-    pub async fn question(&self, deadline: Duration) -> Result<Call, String> {
+    /// Fails if Apache is not installed or its settings cannot be read.
+    pub async fn question(&self, deadline: Duration) -> Result<Call, LayoutError> {
         let mut call = self.layout().await?.call(deadline)?;
         call.arguments.push("-t".into());
         Ok(call)
     }
 
-    /// Where it answers, by its settings on this node. Loopback if it listens everywhere.
+    /// Returns the configured listening address, or loopback for a wildcard.
     pub async fn listen(&self) -> Option<SocketAddr> {
         self.layout().await.ok()?.listen()
     }
 
-    /// Waits for the end of its main process, by kernel event; gives a sentence, at once when there is none.
+    /// Waits until there is no main process, and returns a description of that.
     pub async fn ended(&self) -> String {
         let mut known = None;
         loop {
             let Ok(layout) = self.layout().await else {
-                // Somebody is editing its settings. What runs goes on.
+                // The settings may be being edited, which does not affect the running server.
                 tokio::time::sleep(UNREADABLE).await;
                 continue;
             };
             let Some((pid, handle)) = main_process(&layout) else {
                 return match known {
-                    Some(pid) => format!("its main process {pid} has ended"),
-                    None => "it does not run".to_owned(),
+                    Some(pid) => format!("its main process {pid} has exited"),
+                    None => "it is not running".to_owned(),
                 };
             };
             known = Some(pid.as_raw_pid());
             match readiness::register(handle) {
-                // Another one may be in its place: somebody restarted it by hand.
+                // Check again after the exit, because an operator may have restarted Apache.
                 Ok(handle) => drop(handle.readable().await),
                 Err(_) => tokio::time::sleep(UNREADABLE).await,
             }
         }
     }
 
-    /// Runs when the process of the pid file, or that on its port, lives and is Apache.
+    /// Reports running if the process in the pid file, or the one on Apache's port, is a live Apache.
     pub async fn status(&self) -> State {
         match self.last_layout().await {
             Err(_) if !layout::is_installed() => State::Stopped,
-            Err(why) => State::Unknown(why),
+            Err(error) => State::Unknown(error.to_string()),
             Ok(layout) if main_process(&layout).is_none() => State::Stopped,
-            Ok(_) if self.stopping.load(Ordering::Relaxed) => State::Halfway("it is still ending".to_owned()),
+            Ok(_) if self.stopping.load(Ordering::Relaxed) => State::Halfway("it is still shutting down".to_owned()),
             Ok(_) => State::Running,
         }
     }
 
-    /// Starts it and returns when it accepts connections.
+    /// Starts Apache and waits until it accepts connections.
     ///
     /// # Errors
-    /// It ended (with what it said), or did not listen in time and was killed.
+    /// Fails if Apache exits, or does not listen in time and is killed.
     pub async fn start(&self, within: Duration, turn: &Turn) -> Result<Started, Failure> {
         let layout = self.layout().await?;
         if main_process(&layout).is_some() {
@@ -132,22 +140,22 @@ impl Apache {
             self.stop(within).await?;
         }
         kill_remains(&layout);
-        // If they do not go, the start fails and says that the port is taken.
+        // If old workers survive, the start fails with "address in use".
         poll_until(FOR_KILL, LOOK, || remains(&layout).is_empty()).await;
         let running = layout.call(within)?.run_until(turn, move |pid| is_ready(layout, pid)).await;
         running.map(|()| Started::default()).map_err(|why| Failure::of(Action::Start, &why))
     }
 
-    /// TERM to the main process, which ends its children; KILL for what is left.
+    /// Sends SIGTERM to the main process, which stops its workers, and then SIGKILL to any that remain.
     ///
     /// # Errors
-    /// Something survived KILL.
+    /// Fails if a process survives SIGKILL.
     pub async fn stop(&self, within: Duration) -> Result<Started, Failure> {
         let layout = self.last_layout().await?;
         if let Some((pid, handle)) = main_process(&layout) {
             self.stopping.store(true, Ordering::Relaxed);
             let _ = rustix::process::pidfd_send_signal(&handle, Signal::TERM);
-            // One that was stopped by a signal hears no other before it goes on.
+            // A process paused by SIGSTOP handles SIGTERM only after SIGCONT.
             let _ = rustix::process::kill_process_group(pid, Signal::CONT);
             let patience = within.saturating_sub(FOR_KILL).max(within / 2);
             if !ended(handle, patience).await {
@@ -157,7 +165,11 @@ impl Apache {
         }
         kill_remains(&layout);
         if !poll_until(FOR_KILL, LOOK, || main_process(&layout).is_none() && remains(&layout).is_empty()).await {
-            return Err(format!("stop failed: processes of {} survive KILL", layout.program.display()).into());
+            return Err(format!(
+                "stop failed: processes of {} are still running after SIGKILL",
+                layout.program.display()
+            )
+            .into());
         }
         self.stopping.store(false, Ordering::Relaxed);
         // After KILL the file is stale. After TERM Apache removes it itself.
@@ -171,21 +183,21 @@ fn written_pid(layout: &Layout) -> Option<Pid> {
     std::fs::read_to_string(&layout.pid_file).ok()?.trim().parse().ok().and_then(Pid::from_raw)
 }
 
-/// Does this process run our program? A deleted file (package upgrade) is still the program.
+/// Whether the process runs `program`, even if a package upgrade has deleted the file.
 fn is_apache(pid: i32, program: &Path) -> bool {
     let Ok(exe) = std::fs::read_link(format!("/proc/{pid}/exe")) else { return false };
     let exe = exe.to_string_lossy();
     Path::new(exe.strip_suffix(" (deleted)").unwrap_or(&exe)) == program
 }
 
-/// A process that is being killed loses its program before its sockets, and holds the port for that moment.
+/// Whether the process is exiting. It loses its executable before its sockets, so it may still hold the port.
 fn is_dying(pid: i32) -> bool {
     let gone = |error: std::io::Error| error.kind() == ErrorKind::NotFound;
     std::fs::read_link(format!("/proc/{pid}/exe")).is_err_and(gone)
 }
 
-/// The living main process. The handle is taken before the look at the program, so that a number used again
-/// between the two cannot be signalled by mistake.
+/// Returns the main process. The pidfd is opened before the executable is checked, so that a reused pid is never
+/// signalled.
 fn main_process(layout: &Layout) -> Option<(Pid, OwnedFd)> {
     let living = |pid: Pid| {
         let handle = rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok()?;
@@ -194,8 +206,8 @@ fn main_process(layout: &Layout) -> Option<(Pid, OwnedFd)> {
     written_pid(layout).and_then(living).or_else(|| by_port(layout).and_then(living))
 }
 
-/// One that somebody has started with a pid file of its own, and that has the port of ours. What is left of a killed one
-/// has it too, and belongs to the group of its dead main process.
+/// Finds an Apache on our port that was started with a different pid file. Only process group leaders count, because
+/// the workers of a killed Apache hold the port too.
 fn by_port(layout: &Layout) -> Option<Pid> {
     let at = layout.listen().filter(|at| listening::is_taken(*at))?;
     let sockets = listening::sockets(at);
@@ -222,13 +234,14 @@ fn kill_remains(layout: &Layout) {
     }
 }
 
-/// Waits for the end of a process by kernel event; false when it outlives its time.
+/// Waits for a process to exit. Returns false on timeout.
 async fn ended(handle: OwnedFd, within: Duration) -> bool {
     let Ok(handle) = readiness::register(handle) else { return false };
     tokio::time::timeout(within, handle.readable()).await.is_ok_and(|ready| ready.is_ok())
 }
 
-/// It writes its pid file once its sockets are open; that it is *its* number tells it from a stranger on the port.
+/// Waits until Apache accepts connections. It writes its pid file after opening its sockets, so a matching pid rules
+/// out another program on the port.
 async fn is_ready(layout: Arc<Layout>, pid: i32) {
     allow_open_files(pid);
     let listen = layout.listen();
@@ -249,7 +262,7 @@ fn allow_open_files(pid: i32) {
     let wanted = old.maximum.map_or(OPEN_FILES, |most| most.min(OPEN_FILES));
     if old.current.is_some_and(|now| now < wanted) {
         let new = rustix::process::Rlimit { current: Some(wanted), maximum: old.maximum };
-        // Refused or too late it only means fewer connections, as it is now.
+        // If this fails or comes too late, Apache merely supports fewer connections.
         let _ = rustix::process::prlimit(Pid::from_raw(pid), Resource::Nofile, new);
     }
 }

@@ -1,7 +1,8 @@
-//! `MailTo::address[::subject]`: a notice when a group starts or stops here.
-//! It runs beside everything else and can neither delay nor fail a group. Not here: when it is sent.
+//! The resource `MailTo::address[::subject]`, which sends a notification when its group starts or stops on this node.
+//! It runs in the background, and can neither delay nor fail the group.
 
 use crate::bridge::Level;
+use crate::hands::agent::process::ExitFailure;
 use crate::seldom::Window;
 use letter::{Address, Letter};
 use std::path::PathBuf;
@@ -13,17 +14,16 @@ mod letter;
 mod sendmail;
 mod smtp;
 
-/// A mail that is not handed over by then is given up.
+/// The timeout for submitting a mail.
 const LIMIT: Duration = Duration::from_secs(30);
-/// A group that fails again and again is tried again every few seconds: this many notices within the window are news, more
-/// would only fill a mailbox.
+/// The rate limit per `WINDOW`. A failing group is retried every few seconds, which would flood the mailbox.
 const NOTICES: usize = 12;
 const WINDOW: Duration = Duration::from_secs(600);
 
-/// The ways to hand over a mail on this machine.
+/// The local mail transports.
 #[derive(Debug, Clone)]
 pub struct Mailer {
-    /// Used when it exists.
+    /// The sendmail program, used if it exists.
     pub sendmail: PathBuf,
     /// Used otherwise: host and port of an SMTP server.
     pub smtp: (String, u16),
@@ -50,25 +50,31 @@ pub struct MailTo {
     group: String,
     node: String,
     mailer: Mailer,
-    /// A missing mailer is worth one warning, not one for each move.
+    /// Whether a missing mailer was logged, so that it is logged only once.
     warned: Arc<AtomicBool>,
-    /// When the last notices were sent.
+    /// The times of recent notifications.
     lately: Mutex<Window>,
 }
 
 /// Why a mail was not sent.
 #[derive(Debug, thiserror::Error)]
-enum MailError {
+pub enum MailError {
     #[error("there is no mailer: neither {} nor an SMTP server on {}:{} (install one, or remove MailTo)", .0.sendmail.display(), .0.smtp.0, .0.smtp.1)]
     NoMailer(Mailer),
-    #[error("{0}")]
-    Refused(String),
+    #[error("{0:?} is not a mail address")]
+    InvalidAddress(String),
+    #[error("cannot run {program}: {error}")]
+    RunSendmail { program: PathBuf, error: std::io::Error },
+    #[error(transparent)]
+    Sendmail(ExitFailure),
+    #[error(transparent)]
+    Smtp(std::io::Error),
     #[error("the mailer did not answer within {LIMIT:?}")]
     TooSlow,
 }
 
 impl MailTo {
-    /// `arguments` are the recipients (divided by commas) and, if wanted, a subject.
+    /// Creates the resource from its arguments: comma-separated recipients and an optional subject.
     pub fn new(arguments: &[String], group: &str, node: &str, mailer: Mailer) -> MailTo {
         let recipients = arguments.first().map(String::as_str).unwrap_or("root");
         let recipients = recipients.split(',').map(str::trim).filter(|r| !r.is_empty()).map(str::to_owned).collect();
@@ -84,12 +90,12 @@ impl MailTo {
         }
     }
 
-    /// Sends in the background; `tell` gets what went wrong.
+    /// Sends the notification in the background, and passes errors to `tell`.
     pub fn send(&self, occasion: Occasion, tell: impl Fn(Level, String) + Send + 'static) {
         match self.count_one() {
             ..NOTICES => {}
             NOTICES => {
-                let why = format!("{NOTICES} notices within 10 min are the limit, the next ones are left out");
+                let why = format!("reached the limit of {NOTICES} notifications in 10 min; dropping further ones");
                 tell(Level::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
             }
             _ => return,
@@ -105,12 +111,12 @@ impl MailTo {
             match result.unwrap_or(Err(MailError::TooSlow)) {
                 Ok(()) => warned.store(false, Ordering::Relaxed),
                 Err(MailError::NoMailer(_)) if warned.swap(true, Ordering::Relaxed) => {}
-                Err(error) => tell(Level::Warn, format!("MailTo::{to}: notice not sent: {error}")),
+                Err(error) => tell(Level::Warn, format!("MailTo::{to}: notification not sent: {error}")),
             }
         });
     }
 
-    /// How many there were within the window, this one included.
+    /// Counts one notification, and returns the total within the rate limit's window.
     fn count_one(&self) -> usize {
         let (now, mut lately) = (Instant::now(), self.lately.lock().unwrap_or_else(PoisonError::into_inner));
         let count = lately.count(now, WINDOW) + 1;
@@ -129,25 +135,31 @@ impl MailTo {
     }
 }
 
-/// Hands over one mail of this node.
+/// Submits one mail from this node.
 ///
 /// # Errors
-/// A reason for people.
-pub async fn post(mailer: &Mailer, node: &str, recipients: &[String], subject: &str, body: &str) -> Result<(), String> {
-    let letter = letter(node, recipients, subject, body).map_err(|error| error.to_string())?;
-    hand_over(mailer, letter, recipients.to_vec()).await.map_err(|error| error.to_string())
+/// Fails if an address is invalid, or the mailer is missing or rejects the mail.
+pub async fn post(
+    mailer: &Mailer,
+    node: &str,
+    recipients: &[String],
+    subject: &str,
+    body: &str,
+) -> Result<(), MailError> {
+    let letter = letter(node, recipients, subject, body)?;
+    hand_over(mailer, letter, recipients.to_vec()).await
 }
 
-/// Would a mail be taken? Nothing is sent.
+/// Checks that a mailer is available, without sending anything.
 ///
 /// # Errors
-/// A reason for people.
-pub async fn is_there(mailer: &Mailer) -> Result<(), String> {
+/// Fails if there is neither sendmail nor an SMTP server.
+pub async fn is_there(mailer: &Mailer) -> Result<(), MailError> {
     let (host, port) = &mailer.smtp;
     if mailer.sendmail.exists() || tokio::net::TcpStream::connect((host.as_str(), *port)).await.is_ok() {
         return Ok(());
     }
-    Err(MailError::NoMailer(mailer.clone()).to_string())
+    Err(MailError::NoMailer(mailer.clone()))
 }
 
 fn letter(node: &str, recipients: &[String], subject: &str, body: &str) -> Result<Letter, MailError> {
@@ -159,17 +171,17 @@ fn letter(node: &str, recipients: &[String], subject: &str, body: &str) -> Resul
 }
 
 fn address(word: &str) -> Result<Address, MailError> {
-    Address::parse(word).ok_or_else(|| MailError::Refused(format!("{word:?} is not a mail address")))
+    Address::parse(word).ok_or_else(|| MailError::InvalidAddress(word.to_owned()))
 }
 
 async fn hand_over(mailer: &Mailer, letter: Letter, recipients: Vec<String>) -> Result<(), MailError> {
     if mailer.sendmail.exists() {
-        return sendmail::send(&letter, &mailer.sendmail, &recipients).await.map_err(MailError::Refused);
+        return sendmail::send(&letter, &mailer.sendmail, &recipients).await;
     }
     let (host, port) = &mailer.smtp;
     smtp::send(&letter, host, *port).await.map_err(|error| match error.kind() {
         std::io::ErrorKind::ConnectionRefused => MailError::NoMailer(mailer.clone()),
-        _ => MailError::Refused(error.to_string()),
+        _ => MailError::Smtp(error),
     })
 }
 

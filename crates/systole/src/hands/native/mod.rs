@@ -1,5 +1,4 @@
-//! Services that need no script: Apache and mail.
-//! Not here: the order in which a group starts and stops them.
+//! Built-in resources that need no script: Apache and `MailTo`.
 
 pub mod apache;
 pub mod mailto;

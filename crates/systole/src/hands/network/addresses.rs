@@ -1,5 +1,4 @@
-//! The service addresses that this node holds: taking, renewing, announcing and releasing them.
-//! Not here: what other programs do to them (upkeep.rs), who else claims them (rivals.rs).
+//! Adds, renews, announces and releases the service addresses that this node holds.
 
 pub mod leases;
 pub mod queue;
@@ -7,6 +6,7 @@ mod source_routes;
 mod writer;
 
 use super::drift::Want;
+use super::error::NetworkError;
 use super::kernel;
 use super::ledger::{Fight, Ledger};
 use super::reporter::Reporter;
@@ -21,6 +21,7 @@ use systole_config::address::AddressSpec;
 use systole_sys::netlink::{Address, FOREVER};
 use writer::Writer;
 
+/// The service addresses that this node is responsible for.
 #[derive(Debug)]
 pub struct Addresses {
     pub leases: Leases,
@@ -31,20 +32,23 @@ pub struct Addresses {
     pub(super) reporter: Reporter,
     announcers: Announcers,
     /// The error of the last renewal, so that it is logged once.
-    refused: Option<String>,
+    refused: Option<NetworkError>,
 }
 
+/// One held service address.
 #[derive(Debug)]
 pub struct Held {
     pub spec: AddressSpec,
-    /// Not known at first of an adopted address.
+    /// The address as configured on its interface. Initially unknown for an adopted address.
     pub place: Option<Address>,
-    /// Another program fights over it. It is not renewed, because that would bring it back.
+    /// Whether repairs are suspended because another program keeps removing the address. Renewals are suspended too,
+    /// because they would add it again.
     pub paused: bool,
     announced: u32,
 }
 
 impl Addresses {
+    /// Starts without addresses. With `lifetime_s`, addresses expire unless renewed.
     pub fn new(lifetime_s: Option<u32>, reporter: &Reporter) -> Addresses {
         Addresses {
             leases: Leases::new(lifetime_s),
@@ -58,7 +62,7 @@ impl Addresses {
         }
     }
 
-    /// Opens ahead of time what a takeover needs. What fails here fails again then, and is reported then.
+    /// Opens the sockets that a failover needs. Errors are ignored, because they recur and are reported on use.
     pub fn prepare(&mut self, specs: &[AddressSpec]) {
         let snapshot = kernel::snapshot().unwrap_or_default();
         let indexes: BTreeSet<u32> = specs.iter().filter_map(|spec| Some(snapshot.place(spec).ok()?.index)).collect();
@@ -73,7 +77,8 @@ impl Addresses {
         self.ledger.forget(Fight::Duplicate(spec.ip));
     }
 
-    /// Holds, silently, what an earlier daemon left. Addresses that expire are not put back before [`Addresses::renew`].
+    /// Adopts addresses from an earlier incarnation without announcing them. Expiring addresses are not restored before
+    /// [`Addresses::renew`].
     pub fn adopt(&mut self, specs: &[AddressSpec]) {
         for spec in specs {
             if !self.held.contains_key(&spec.ip) {
@@ -83,7 +88,7 @@ impl Addresses {
         }
     }
 
-    pub(super) fn release(&mut self, specs: &[AddressSpec]) -> Result<(), String> {
+    pub(super) fn release(&mut self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
         let ips: BTreeSet<IpAddr> = specs.iter().map(|spec| spec.ip).collect();
         let taken: Vec<Held> = ips.iter().filter_map(|ip| self.held.remove(ip)).collect();
         ips.iter().for_each(|ip| self.leases.end(*ip));
@@ -101,14 +106,14 @@ impl Addresses {
         Ok(())
     }
 
-    /// Heart has granted new leases at `since_ns` of the monotonic clock. The kernel learns of those that are held.
+    /// Records leases granted at `since_ns` (monotonic clock), and renews the kernel lifetimes of the held addresses.
     pub fn renew(&mut self, specs: &[AddressSpec], since_ns: u64) {
-        // During maintenance some have longer than others.
+        // Lifetimes differ when some groups are in maintenance.
         let mut lifetimes: BTreeMap<u32, Vec<IpAddr>> = BTreeMap::new();
         for &AddressSpec { ip, .. } in specs {
             self.leases.grant(ip, since_ns);
             let Some(held) = self.held.get(&ip).filter(|held| !held.paused) else { continue };
-            // If addresses do not expire, only an adopted one can have an end.
+            // With expiry disabled, only an adopted address can have a lifetime. Make it permanent.
             if let Some(seconds @ 1..) = self.leases.left_s(ip).or(held.place.is_none().then_some(FOREVER)) {
                 lifetimes.entry(seconds).or_default().push(ip);
             }
@@ -117,14 +122,16 @@ impl Addresses {
         for (seconds, ips) in lifetimes {
             refused = refused.or(self.places(&ips).and_then(|places| self.writer.renew(&places, seconds)).err());
         }
-        if let Some(why) = refused.clone().filter(|_| refused != self.refused) {
-            self.reporter.log(Level::Error, why);
+        if refused != self.refused
+            && let Some(error) = &refused
+        {
+            self.reporter.log(Level::Error, error.to_string());
         }
         self.refused = refused;
     }
 
-    /// Takes these off, although they stay held, and puts those back that were withheld before.
-    pub fn withhold(&mut self, ips: BTreeSet<IpAddr>) -> Result<(), String> {
+    /// Temporarily removes `ips` from their interfaces, and restores the addresses that are no longer withheld.
+    pub fn withhold(&mut self, ips: BTreeSet<IpAddr>) -> Result<(), NetworkError> {
         let before = std::mem::replace(&mut self.leases.withheld, ips.clone());
         let snapshot = kernel::snapshot()?;
         self.writer.remove(&snapshot.find_all(ips.iter().filter_map(|ip| Some(&self.held.get(ip)?.spec))))?;
@@ -135,17 +142,17 @@ impl Addresses {
         self.announce_at(&places, &snapshot)
     }
 
-    /// Leaves the held ones to the next daemon, for this many seconds. Permanent addresses get that end too, since no daemon may
-    /// come to remove them.
-    pub fn leave(&mut self, specs: &[AddressSpec], seconds: u32) -> Result<(), String> {
+    /// Leaves the held addresses to the next incarnation for `seconds`. Permanent addresses get that lifetime too, in
+    /// case the daemon does not come back.
+    pub fn leave(&mut self, specs: &[AddressSpec], seconds: u32) -> Result<(), NetworkError> {
         let ips: Vec<IpAddr> =
             specs.iter().map(|spec| spec.ip).filter(|ip| !self.leases.withheld.contains(ip)).collect();
         let places = self.places(&ips)?;
         if seconds == 0 { Ok(()) } else { writer::expire(&places, seconds) }
     }
 
-    /// Announces, once, those that are present and whose lease runs.
-    pub fn announce(&mut self, specs: &[AddressSpec]) -> Result<(), String> {
+    /// Announces, once, the addresses that are present and have a valid lease.
+    pub fn announce(&mut self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
         self.announce_on(specs, |_| true)
     }
 
@@ -156,15 +163,19 @@ impl Addresses {
         self.reporter.warn_of(announced);
     }
 
-    /// Like `announce`, on the interfaces whose numbers are `chosen`.
-    pub(super) fn announce_on(&mut self, specs: &[AddressSpec], chosen: impl Fn(u32) -> bool) -> Result<(), String> {
+    /// Like `announce`, but only on the interfaces whose index is `chosen`.
+    pub(super) fn announce_on(
+        &mut self,
+        specs: &[AddressSpec],
+        chosen: impl Fn(u32) -> bool,
+    ) -> Result<(), NetworkError> {
         let snapshot = kernel::recent()?;
         let mut places = snapshot.find_all(specs);
         places.retain(|place| chosen(place.index) && self.leases.runs(place.ip));
         self.announce_at(&places, &snapshot)
     }
 
-    pub(super) fn announce_at(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), String> {
+    pub(super) fn announce_at(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), NetworkError> {
         let mut count = |ip| {
             let Some(Held { announced, .. }) = self.held.get_mut(&ip) else { return (ip, 0) };
             (ip, std::mem::replace(announced, announced.wrapping_add(1)))
@@ -173,21 +184,22 @@ impl Addresses {
         self.announcers.send(snapshot, ips_on)
     }
 
-    /// Adds them for what is left of the shortest lease.
-    pub(super) fn add(&mut self, places: &[Address]) -> Result<(), String> {
+    /// Adds the addresses, with the shortest remaining lease as their lifetime.
+    pub(super) fn add(&mut self, places: &[Address]) -> Result<(), NetworkError> {
         let shortest_s = places.iter().filter_map(|place| self.leases.left_s(place.ip)).min();
         self.writer.add(places, shortest_s.map(|seconds| seconds.max(1)))
     }
 
-    /// Removes and adds them. Nothing else ends the kernel's duplicate detection, or makes a primary address a secondary one.
-    pub(super) fn add_again(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), String> {
+    /// Removes and re-adds the addresses. That is the only way to end duplicate address detection, or to turn a primary
+    /// address into a secondary one.
+    pub(super) fn add_again(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), NetworkError> {
         self.writer.remove(places)?;
         self.add(places)?;
         self.announce_at(places, snapshot)
     }
 
-    /// Where those of them stand that are held. An adopted one is looked up once.
-    pub(super) fn places(&mut self, ips: &[IpAddr]) -> Result<Vec<Address>, String> {
+    /// Returns the interface and prefix of each held address in `ips`. An adopted address is looked up once.
+    pub(super) fn places(&mut self, ips: &[IpAddr]) -> Result<Vec<Address>, NetworkError> {
         if ips.iter().any(|ip| self.held.get(ip).is_some_and(|held| held.place.is_none())) {
             let snapshot = kernel::snapshot()?;
             for ip in ips {

@@ -1,5 +1,4 @@
-//! The difference between the service addresses that are wanted and those that are present. Pure.
-//! Not here: what is done about it (upkeep/).
+//! Computes the difference between the wanted and the present service addresses. See upkeep/ for the repairs.
 
 use super::snapshot::Snapshot;
 use std::collections::BTreeSet;
@@ -7,31 +6,34 @@ use std::net::IpAddr;
 use systole_config::address::AddressSpec;
 use systole_sys::netlink::AddressOn;
 
+/// Whether a service address should be on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Want {
-    /// Held, and its lease allows to add it.
+    /// The address is held and has a valid lease.
     Here,
-    /// Held, but heart has not renewed its lease. Another node may have it.
+    /// The address is held, but its lease has expired. Another node may have it.
     Lapsed,
-    /// Its group does not run on this node.
+    /// The address's group does not run on this node.
     Elsewhere,
 }
 
+/// The service addresses that are not as they should be.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Drift {
     /// Wanted, and not present.
     pub missing: BTreeSet<IpAddr>,
-    /// Gone with their lease.
+    /// Absent because their lease has expired.
     pub expired: BTreeSet<IpAddr>,
     /// Wanted, but unusable: the kernel's duplicate address detection has failed.
     pub duplicate: BTreeSet<IpAddr>,
-    /// In a network whose primary address is a held one, although the machine has an address of its own there.
+    /// Held addresses in a subnet where a service address is primary and the node's own address is secondary.
     pub ahead: BTreeSet<IpAddr>,
     /// Present, and not wanted.
     pub stray: BTreeSet<IpAddr>,
 }
 
 impl Drift {
+    /// Compares the wanted addresses with a snapshot.
     pub fn between<'a>(wanted: impl Iterator<Item = (&'a AddressSpec, Want)>, present: &Snapshot) -> Drift {
         let (mut drift, mut held) = (Drift::default(), Vec::new());
         for (spec, want) in wanted {

@@ -1,12 +1,13 @@
-//! A planned move that loses no connection, for a service that runs on both nodes (decision 23). The old owner drains, and the new
-//! owner forwards to it what belongs to its connections. Here are the steps.
-//! Not here: the rules for the kernel (handover/rules.rs), whether a move is planned (core).
+//! Keeps connections open during the switchover of a warm group (decision 23). The old active node drains its
+//! connections, and the new one forwards their packets to it. See handover/rules.rs for the nftables rules.
 
 mod draining;
+mod error;
 mod filter;
 mod flows;
 mod rules;
 
+pub use error::HandoverError;
 pub use filter::Filter;
 pub use rules::possible;
 
@@ -21,15 +22,15 @@ use systole_config::address::AddressSpec;
 use systole_core::{GroupId, NodeName};
 use tokio::task::JoinHandle;
 
-/// The other node answers for the address at once.
+/// The duration of the ARP probe for the peer, which replies immediately.
 const PROBE: Timer = Timer::new("handover-probe", Duration::from_millis(30));
-/// The old owner drains at least this long: a neighbour may have missed the new owner's first announcements.
+/// The minimum draining time, because a neighbour may have missed the new active node's first announcements.
 const DRAINS: Duration = Duration::from_secs(10);
-/// Between two looks for open connections, and the same while a stop waits.
+/// The intervals for polling open connections: normally, and while a stop is waiting.
 const LOOK: Duration = Duration::from_secs(1);
 const LOOK_SOON: Duration = Duration::from_millis(50);
 
-/// The part of one group in planned moves.
+/// Connection draining and forwarding for one group.
 #[derive(Debug, Clone)]
 pub struct Handover {
     name: String,
@@ -40,9 +41,9 @@ pub struct Handover {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Where rules of ours may be in force.
+    /// The interfaces on which our rules may be installed.
     sides: Vec<Side>,
-    /// The number of the newest table, and the `nft` that made it.
+    /// The sequence number of the newest table. `turn` is the lock of the `nft` run that created it.
     number: u32,
     turn: Turn,
     draining_since: Option<Instant>,
@@ -53,16 +54,18 @@ struct State {
 }
 
 impl Handover {
+    /// Creates the idle state for a group.
     pub fn new(group: GroupId, probes: Probes, filter: Filter) -> Handover {
         Handover { name: format!("{}{:08x}", filter::PREFIX, group.0), probes, filter, state: Locked::default() }
     }
 
-    /// Begins to drain, before the addresses are released for `to`. If that fails it is a plain move, and `warn` hears why.
+    /// Starts draining before the addresses are released to `to`. On failure, calls `warn` and lets the switchover
+    /// proceed without draining.
     pub async fn give(&self, specs: &[AddressSpec], to: &NodeName, warn: impl Fn(String)) {
         let given = async {
-            let mut sides = kernel::snapshot().and_then(|now| Side::all(now.segments(&now.find_all(specs))?))?;
+            let mut sides = Side::all(kernel::snapshot().and_then(|now| now.segments(&now.find_all(specs)))?)?;
             if sides.is_empty() {
-                return Ok::<(), String>(());
+                return Ok::<(), HandoverError>(());
             }
             for side in &mut sides {
                 side.other = self.state.lock().sides.iter().find(|old| old.is_like(side)).and_then(|old| old.other);
@@ -74,50 +77,50 @@ impl Handover {
         };
         let Err(why) = given.await else { return self.end_later() };
         self.end();
-        self.warn_once(format!("connections that are open here will be lost in the move to {to}: {why}"), warn);
+        self.warn_once(format!("the switchover to {to} will drop open connections: {why}"), warn);
     }
 
-    /// Begins to forward, before the addresses are taken that `from` has just released.
+    /// Starts forwarding to `from`, before adding the addresses that it has just released.
     pub async fn take(&self, specs: &[AddressSpec], from: &NodeName, warn: impl Fn(String)) {
         let taken = async {
-            let mut sides = kernel::snapshot().and_then(|now| Side::all(now.segments(&now.place_all(specs)?)?))?;
+            let mut sides = Side::all(kernel::snapshot().and_then(|now| now.segments(&now.place_all(specs)?))?)?;
             for side in &mut sides {
                 let here: Vec<AddressSpec> = specs.iter().filter(|spec| side.ips.contains(&spec.ip)).cloned().collect();
                 match self.probes.probe(&here, PROBE.get()).await {
                     Probed::Held(holder) => side.other = Some(holder.mac),
-                    Probed::Silent => return Err(format!("{from} does not serve on; its log says why")),
-                    Probed::Useless(why) => return Err(why),
+                    Probed::Silent => return Err(HandoverError::PeerNotDraining(from.clone())),
+                    Probed::Useless(error) => return Err(HandoverError::Probe(error)),
                 }
             }
             if sides.is_empty() { Ok(()) } else { self.set_rules(&sides, false).await }
         };
         if let Err(why) = taken.await {
             self.remove_rules();
-            self.warn_once(format!("connections that were open on {from} are lost in this move: {why}"), warn);
+            self.warn_once(format!("the switchover from {from} drops open connections: {why}"), warn);
         }
     }
 
-    /// Before the addresses are taken without the other node's help: no rule of ours may be in their way. Waits for no program.
-    /// `held`: they are here already, so forwarding may go on.
+    /// Removes rules that would interfere with a failover to this node, without running `nft`. Forwarding continues if
+    /// the addresses are already `held`.
     pub fn make_way(&self, held: bool) {
         if !held || self.draining_for().is_some() {
             self.remove_rules();
         }
     }
 
-    /// The addresses are on this node.
+    /// Ends draining once the addresses are on this node, and schedules the end of forwarding.
     pub fn arrived(&self) {
         self.stop_draining();
         self.end_later();
     }
 
-    /// Ends at once. Open connections are lost.
+    /// Ends draining and forwarding immediately, which drops the affected connections.
     pub fn end(&self) {
         self.stop_draining();
         self.remove_rules();
     }
 
-    /// Before the service is stopped: waits until another machine has the addresses and all connections here are over.
+    /// Waits until another node has the addresses and all local connections have closed. Call this before a stop.
     pub async fn drained(&self, specs: &[AddressSpec]) {
         let mut taken = false;
         while let Some(draining) = self.draining_for().filter(|draining| *draining < FORWARDS) {
@@ -129,7 +132,7 @@ impl Handover {
         }
         self.stop_draining();
         if let Some(removed) = self.remove_rules() {
-            // The daemon may end next.
+            // Wait for the removal, because the daemon may exit next.
             let _ = removed.await;
         }
     }
@@ -141,14 +144,14 @@ impl Handover {
     }
 
     /// Replaces the rules of the last move.
-    async fn set_rules(&self, sides: &[Side], gives: bool) -> Result<(), String> {
+    async fn set_rules(&self, sides: &[Side], gives: bool) -> Result<(), HandoverError> {
         let (number, had_rules) = {
             let mut state = self.state.lock();
             (state.ending, state.number) = (None, state.number.wrapping_add(1));
             (state.number, !std::mem::replace(&mut state.sides, sides.to_vec()).is_empty())
         };
         let [before, table] = [number.wrapping_sub(1), number].map(|number| self.table(number));
-        // This table exists for as long as the second half of the rules does not.
+        // This marker table exists until the second half of the rules is installed.
         let unfinished = format!("{table}_unfinished");
         let exists = |name: &String| self.filter.tables(&self.name).contains(name);
         let mut text = rules::recording(&table, sides);
@@ -168,13 +171,13 @@ impl Handover {
         self.run(&(text + &rules::without(&before)), || exists(&table) && !exists(&unfinished)).await
     }
 
-    async fn run(&self, text: &str, done: impl Fn() -> bool) -> Result<(), String> {
+    async fn run(&self, text: &str, done: impl Fn() -> bool) -> Result<(), HandoverError> {
         let turn = Turn::default();
         self.state.lock().turn = turn.clone();
         rules::set(text, &turn, done).await
     }
 
-    /// Removes at once the rules that are in the way of the addresses. The returned task removes the rest.
+    /// Immediately removes the rules that would block the addresses. The returned task removes the rest.
     fn remove_rules(&self) -> Option<JoinHandle<()>> {
         let mut state = self.state.lock();
         state.ending = None;
@@ -227,7 +230,7 @@ impl Handover {
         format!("{}_{number:08x}", self.name)
     }
 
-    async fn flows(&self) -> Result<Vec<flows::Flow>, String> {
+    async fn flows(&self) -> Result<Vec<flows::Flow>, HandoverError> {
         let ips = self.state.lock().sides.iter().flat_map(|side| side.ips.clone()).collect();
         flows::to(ips).await
     }

@@ -1,6 +1,6 @@
-//! The one netlink socket through which hands reads and changes interfaces, addresses and routes.
-//! Not here: what can be read from them (snapshot.rs), events (upkeep.rs).
+//! The shared netlink socket for reading and changing interfaces, addresses and routes.
 
+use super::error::NetworkError;
 use super::snapshot::Snapshot;
 use std::cell::Cell;
 use std::io;
@@ -19,24 +19,25 @@ thread_local! {
     static CACHE: Cell<Option<(Instant, Arc<Snapshot>)>> = const { Cell::new(None) };
 }
 
-pub(super) fn netlink<T>(request: impl FnOnce(&mut Netlink) -> io::Result<T>) -> Result<T, String> {
-    let mut netlink = NETLINK.take().map_or_else(Netlink::open, Ok).map_err(|e| format!("cannot open netlink: {e}"))?;
+pub(super) fn netlink<T>(request: impl FnOnce(&mut Netlink) -> io::Result<T>) -> Result<T, NetworkError> {
+    let mut netlink =
+        NETLINK.take().map_or_else(Netlink::open, Ok).map_err(|error| NetworkError::OpenNetlink(error.into()))?;
     let answer = request(&mut netlink);
     NETLINK.set(Some(netlink));
-    answer.map_err(|error| error.to_string())
+    answer.map_err(|error| NetworkError::Netlink(error.into()))
 }
 
 /// Interfaces and addresses at this moment.
-pub fn snapshot() -> Result<Snapshot, String> {
+pub fn snapshot() -> Result<Snapshot, NetworkError> {
     netlink(|netlink| Ok(Snapshot::new(netlink.interfaces()?, netlink.addresses()?))).map_err(|why| {
-        // The rest of a broken answer would spoil every later request.
+        // Close the socket: the rest of a broken response would corrupt later requests.
         NETLINK.take();
-        format!("cannot read interfaces and addresses: {why}")
+        NetworkError::Snapshot(Box::new(why))
     })
 }
 
-/// A shared snapshot. Hundreds of groups look at once, and the kernel would list all addresses for each.
-pub fn recent() -> Result<Arc<Snapshot>, String> {
+/// Returns a cached snapshot. Otherwise hundreds of groups would each dump all addresses at the same time.
+pub fn recent() -> Result<Arc<Snapshot>, NetworkError> {
     let (taken, snapshot) = match CACHE.take().filter(|(taken, _)| taken.elapsed() < RECENT) {
         Some(cached) => cached,
         None => snapshot().map(|snapshot| (Instant::now(), Arc::new(snapshot)))?,
@@ -45,13 +46,13 @@ pub fn recent() -> Result<Arc<Snapshot>, String> {
     Ok(snapshot)
 }
 
-/// An address was added or removed, so the shared snapshot is out of date.
+/// Invalidates the cached snapshot after an address was added or removed.
 pub fn changed() {
     CACHE.take();
 }
 
 /// Those of the addresses that are on this machine.
-pub fn present(specs: &[AddressSpec]) -> Result<Vec<AddressSpec>, String> {
+pub fn present(specs: &[AddressSpec]) -> Result<Vec<AddressSpec>, NetworkError> {
     let snapshot = recent()?;
     Ok(specs.iter().filter(|spec| snapshot.has(spec)).cloned().collect())
 }
@@ -66,7 +67,7 @@ pub(super) fn interface_name(index: u32) -> String {
     interfaces.into_iter().find(|i| i.index == index).map_or_else(|| format!("if{index}"), |i| i.name)
 }
 
-/// A route as `ip route add` takes it.
+/// Formats a route as arguments for `ip route add`.
 pub(super) fn spell_route(to: &str, way: Way) -> String {
     let (index, via) = match way {
         Way::Here => return to.to_owned(),

@@ -1,5 +1,4 @@
-//! Fights with other programs on this machine: how often one may undo our work before we stop redoing it. Pure.
-//! Not here: noticing and repairing (upkeep/), other machines (rivals.rs).
+//! Counts how often other programs interfere with addresses and routes, so that Systole does not repair them endlessly.
 
 use super::snapshot::Subnet;
 use crate::seldom::Window;
@@ -8,18 +7,19 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use systole_core::GroupId;
 
-/// What another program did, and what follows beyond the limit.
+/// A kind of interference by another program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fight {
-    /// It removed a held address. We pause for one window.
+    /// A held address was removed. Above the limit, repairs pause for one window.
     Removed(IpAddr),
-    /// It added a held address with duplicate detection, which failed. We leave it so.
+    /// A held address was re-added and failed duplicate address detection. Above the limit, it is left unusable.
     Duplicate(IpAddr),
-    /// It removed the route to a network of held addresses. The repair waits.
+    /// The subnet route of a held address was removed. Above the limit, the repair is delayed.
     Route(Subnet),
-    /// It made us put back an address or a route of the group. The group fails.
+    /// An address or route of the group had to be restored. Above the limit, the group fails.
     Repaired(GroupId),
-    /// It added an address of a group that runs elsewhere. We leave it, and the node is unfit for the group.
+    /// An address of a group that runs elsewhere was added. Above the limit, it stays, and this node cannot run the
+    /// group.
     Stray(GroupId),
 }
 
@@ -36,6 +36,7 @@ impl Fight {
     }
 }
 
+/// Recent interference, by kind and subject.
 #[derive(Debug, Default)]
 pub struct Ledger {
     fights: BTreeMap<Fight, Window>,
@@ -44,25 +45,28 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// It has happened once more. True if that is beyond the limit.
+    /// Records one occurrence, and returns whether the limit is exceeded.
     pub fn record(&mut self, fight: Fight, now: Instant) -> bool {
         self.fights.entry(fight).or_default().add(now);
         self.is_lost(fight, now)
     }
 
+    /// Whether the limit is currently exceeded.
     pub fn is_lost(&mut self, fight: Fight, now: Instant) -> bool {
         self.count(fight, now) > fight.limit().0
     }
 
-    /// How often it has happened within its window.
+    /// Returns the number of occurrences within the window.
     pub fn count(&mut self, fight: Fight, now: Instant) -> usize {
         self.fights.get_mut(&fight).map_or(0, |window| window.count(now, fight.limit().1))
     }
 
+    /// Resets a count.
     pub fn forget(&mut self, fight: Fight) {
         self.fights.remove(&fight);
     }
 
+    /// Counts one repair of an address or its route for the next audit.
     pub fn repaired(&mut self, ip: IpAddr) {
         *self.repairs.entry(ip).or_default() += 1;
     }

@@ -1,5 +1,5 @@
-//! Other machines on the networks that carry beats: is a silent peer alive, and which hosts outside the cluster answer?
-//! Here is when they are asked. Not here: who has service addresses (probe.rs), what follows from an answer (core).
+//! Schedules probes of other hosts on the heartbeat networks. They show whether a silent peer's host is up, and which
+//! hosts outside the cluster are reachable.
 
 mod acquaintances;
 mod census;
@@ -21,15 +21,15 @@ use systole_core::{Input, LinkName, NodeName, Pulse, Reply};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-/// Between two rounds while heart wants to know who answers, and at other times.
+/// The interval between rounds while the heart process requests reachability reports, and the interval otherwise.
 const ROUND: Duration = Duration::from_millis(150);
 const LEISURE: Duration = Duration::from_secs(30);
-/// After the start, this many rounds find the neighbours, one a second.
+/// The number of discovery rounds after start-up, one per second.
 const FIRST: usize = 5;
-/// While heart wants to know, the interfaces are looked up in one of this many rounds.
+/// While reports are requested, the interfaces are refreshed once in this many rounds.
 const RARELY: usize = 200;
 
-/// On which interfaces heart wants to know who answers, and who is of the cluster.
+/// A request for reachability reports: the interfaces to probe, and the cluster's addresses to exclude.
 #[derive(Debug, Clone, Default)]
 struct Look {
     interfaces: Vec<String>,
@@ -43,7 +43,7 @@ struct HostProbe {
     _task: Task,
 }
 
-/// What the inbox has of all this. It ends when dropped.
+/// A handle to neighbour discovery and host probes. Dropping it stops them.
 #[derive(Debug)]
 pub struct Neighbours {
     census: Locked<Census>,
@@ -53,7 +53,7 @@ pub struct Neighbours {
 }
 
 impl Neighbours {
-    /// Begins to listen who is there.
+    /// Starts discovering neighbours.
     pub fn new(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> Neighbours {
         let census = Locked::new(Census::new(configuration));
         let (look, looks) = watch::channel(Look::default());
@@ -61,7 +61,7 @@ impl Neighbours {
         Neighbours { census, look, pulses: BTreeMap::new(), to_heart }
     }
 
-    /// Finds out within `span` whether the machine with these addresses is there, and tells heart.
+    /// Checks within `span` whether the host with these addresses is up, and reports to the heart process.
     pub fn examine(&self, node: NodeName, addresses: Vec<IpAddr>, span: Duration) {
         let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
         let pings_stopped = self.pulses.get(&node).map(|probe| Arc::clone(&probe.pings_stopped)).unwrap_or_default();
@@ -75,7 +75,7 @@ impl Neighbours {
         });
     }
 
-    /// Takes the pulse of that node at these addresses, until the next call for it. Without links it stops.
+    /// Starts or replaces the continuous host probe of `node`. Empty `links` stop it.
     pub fn take_pulse(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
         let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
         self.pulses.remove(&node);
@@ -86,13 +86,13 @@ impl Neighbours {
         }
     }
 
-    /// From now on heart is told in each round who answers on these interfaces; `nodes` are addresses of the cluster.
+    /// Requests a report in every round of the hosts that answer on `interfaces`, excluding the cluster's `nodes`.
     pub fn look_on(&self, interfaces: Vec<String>, nodes: Vec<IpAddr>) {
         self.look.send_replace(Look { interfaces, nodes });
     }
 }
 
-/// Goes on until nobody can want to know any more.
+/// Discovers and probes neighbours until the handle is dropped.
 async fn get_acquainted(census: Locked<Census>, mut looks: watch::Receiver<Look>, to_heart: UnboundedSender<ToHeart>) {
     let mut asked: Vec<String> = Vec::new();
     for round in 0.. {
@@ -110,7 +110,7 @@ async fn get_acquainted(census: Locked<Census>, mut looks: watch::Receiver<Look>
             let pause = if round < FIRST { Duration::from_secs(1) } else { LEISURE };
             let _ = tokio::time::timeout(pause, looks.changed()).await;
         } else {
-            // Hosts that were just asked have their time to answer, whatever heart says meanwhile.
+            // Give the probed hosts a full round to reply, even if the request changes.
             tokio::time::sleep(ROUND).await;
         }
         if looks.has_changed().is_err() {

@@ -1,11 +1,11 @@
-//! Before a group is taken from a silent owner: does any machine still have its addresses?
-//! Not here: the questions on one segment (probe/questions.rs), when to probe and what follows (core).
+//! The ARP probe before a failover, which checks whether any host still has the group's addresses.
 
 mod questions;
 pub mod service;
 
 pub use questions::Holder;
 
+use super::error::{AddressProbeError, NetworkError};
 use super::kernel;
 use super::wire::pace::Needed;
 use super::wire::{Mac, spell};
@@ -20,51 +20,55 @@ use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
 use systole_core::Wire;
 
-/// A machine that has passed the test with decoys is not tested again for this long.
+/// A host that has passed the proxy ARP test is not tested again for this long.
 const TRUSTED: Duration = Duration::from_secs(60);
-/// A start follows its silent probe within three ticks. By the clock, a stall would end the vigil just before the start that
-/// needs it most.
+/// The number of ticks for which to keep listening after an unanswered probe; the start follows within them. With a
+/// clock timeout, a stall would close the sockets just when they are needed most.
 const VIGIL: usize = 3;
-/// A living service answers or refuses within this fraction of a probe.
+/// A live service accepts or refuses a connection within this fraction of the probe's duration.
 const SOON: u32 = 6;
 
+/// The result of probing a group's addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probed {
     Silent,
     Held(Holder),
-    /// Why the probe proves nothing.
-    Useless(String),
+    /// The probe is inconclusive.
+    Useless(AddressProbeError),
 }
 
 impl Probed {
-    /// `serves`: does the service answer through the held address?
+    /// Converts the result for the core. `serves` is whether the service responded at the address.
     pub fn for_core(self, serves: Option<bool>) -> Wire {
         match self {
             Probed::Silent => Wire::Silent,
-            Probed::Useless(why) => Wire::Useless { why },
+            Probed::Useless(error) => Wire::Useless { why: error.to_string() },
             Probed::Held(Holder { ip, mac }) => Wire::Answered { address: ip.to_string(), by: spell(mac), serves },
         }
     }
 }
 
-/// The sockets of a silent probe, and the task that closes them. Another node may be about to take the same addresses, and may
-/// have missed our questions. So both listen until their start begins, and the second one gives up.
+/// The sockets of an unanswered probe, and the task that closes them. Another node may be about to take the same
+/// addresses and may have missed our requests. So both listen until their start begins, and the later one yields.
 type Vigil = (Vec<Questions>, Task);
 
+/// Runs ARP probes. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub struct Probes {
     services: Arc<BTreeSet<IpAddr>>,
     trusted: Locked<BTreeMap<Mac, Instant>>,
-    /// By the first address of the group.
+    /// The sockets that are still listening, by the first address of their group.
     vigils: Locked<BTreeMap<IpAddr, Vigil>>,
 }
 
 impl Probes {
+    /// Creates a prober that never uses `services` as decoys or source addresses.
     pub fn new(services: Arc<BTreeSet<IpAddr>>) -> Probes {
         Probes { services, ..Probes::default() }
     }
 
-    /// Asks up to three times within `span`. An answer costs one more turn for the decoys, which delays no takeover.
+    /// Probes up to three times within `span`. A reply adds one round to test for proxy ARP, which never delays a
+    /// failover.
     pub async fn probe(&self, specs: &[AddressSpec], span: Duration) -> Probed {
         let probed = async {
             let mut all = self.open(specs)?;
@@ -77,10 +81,10 @@ impl Probes {
         probed.await.unwrap_or_else(Probed::Useless)
     }
 
-    /// Also finds out, by `service`, whether the holder serves.
+    /// Probes the addresses and, if a host replies, calls `service` to check whether it serves clients.
     ///
-    /// An address that expires meanwhile has no service either. So the probe is repeated while the service is silent. Two silent
-    /// probes after an answer count as silence, as they do in the core.
+    /// The service is also silent if its address has just expired, so the probe is then repeated. As in the core, two
+    /// unanswered probes override an earlier reply.
     pub async fn probe_with_service<F: Future<Output = bool>>(
         &self,
         specs: &[AddressSpec],
@@ -98,7 +102,7 @@ impl Probes {
         if gone { Wire::Silent } else { probed.for_core(Some(serves)) }
     }
 
-    /// The machine that has taken one of the addresses since their silent probe, or that goes before this one.
+    /// Returns a host that has taken one of the addresses since their probe, or is probing with higher priority.
     pub fn overtaken(&self, specs: &[AddressSpec]) -> Option<Holder> {
         let (mut all, _) = self.vigils.lock().remove(&specs.first()?.ip)?;
         all.iter_mut().find_map(|questions| questions.listen().ok().and(questions.holder))
@@ -115,13 +119,13 @@ impl Probes {
         self.vigils.lock().insert(first, (all, end));
     }
 
-    fn open(&self, specs: &[AddressSpec]) -> Result<Vec<Questions>, String> {
+    fn open(&self, specs: &[AddressSpec]) -> Result<Vec<Questions>, NetworkError> {
         let snapshot = kernel::recent()?;
         let segments = snapshot.segments(&snapshot.place_all(specs)?)?;
         segments.into_iter().map(|segment| Questions::open(&snapshot, segment, &self.services)).collect()
     }
 
-    async fn take_turns(&self, all: &mut [Questions], span: Duration) -> Result<Probed, String> {
+    async fn take_turns(&self, all: &mut [Questions], span: Duration) -> Result<Probed, AddressProbeError> {
         let needed: Vec<Needed> = all.iter().filter_map(Questions::needed).collect();
         Needed::gather(&needed).await;
         for turn in 0..=TURNS {
@@ -144,13 +148,10 @@ impl Probes {
             }
         }
         if all.iter().any(|questions| !questions.any_sent) {
-            return Err("no question who has the address could be sent: the interface is busy".to_owned());
+            return Err(AddressProbeError::InterfaceBusy);
         }
         match all.iter().map(Questions::unheard_witness).collect::<Option<Vec<_>>>().as_deref() {
-            Some([host, ..]) => Err(format!(
-                "{host} answers pings but no question who has its address, so silence proves nothing: something between drops \
-                 such questions"
-            )),
+            Some([host, ..]) => Err(AddressProbeError::ArpFiltered(*host)),
             _ => Ok(Probed::Silent),
         }
     }

@@ -1,23 +1,30 @@
-//! The way from the network's tasks to the main loop of hands.
+//! The channel from the network tasks to the main loop of the hands process.
 
+use super::error::NetworkError;
 use crate::bridge::Level;
 use crate::hands::work::Report;
 use tokio::sync::mpsc::UnboundedSender;
 
+/// A sender of reports and log lines.
 #[derive(Debug, Clone)]
 pub struct Reporter(pub UnboundedSender<Report>);
 
 impl Reporter {
+    /// Sends a report to the main loop.
     pub fn send(&self, report: Report) {
-        // After the main loop has ended there is nobody to tell.
+        // Sending fails only after the main loop has exited.
         let _ = self.0.send(report);
     }
 
+    /// Logs a line.
     pub fn log(&self, level: Level, text: String) {
         self.send(Report::Note { level, text });
     }
 
-    pub fn warn_of(&self, result: Result<(), String>) {
-        result.unwrap_or_else(|why| self.log(Level::Warn, why));
+    /// Logs the error, if any, as a warning.
+    pub fn warn_of(&self, result: Result<(), NetworkError>) {
+        if let Err(error) = result {
+            self.log(Level::Warn, error.to_string());
+        }
     }
 }

@@ -1,10 +1,11 @@
-//! Other machines that claim a held address. They are heard on the wire, asked for once a minute, and answered by an announcement.
-//! Not here: what is remembered and reported of them (rivals/claims.rs), the probe before a takeover (probe.rs).
+//! Detects address conflicts: other hosts that claim a held address. It listens for their ARP frames, probes once a
+//! minute, and defends the address with an announcement.
 
 mod claims;
 mod reachability;
 
 use super::addresses::Addresses;
+use super::error::NetworkError;
 use super::kernel;
 use super::snapshot::{Segment, Snapshot};
 use super::sockets::Arrivals;
@@ -13,7 +14,7 @@ use super::wire::pace::Need;
 use crate::hands::task::{Locked, Task};
 use crate::hands::tick;
 use crate::hands::work::{Report, Source};
-use crate::protocol::{Detail, Finding};
+use crate::protocol::{Detail, Finding, FindingKind};
 use claims::Claims;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -21,14 +22,14 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-const ABOUT: &str = "the ear for other machines";
 /// Interfaces may change while the same addresses are held, so they are looked up after this many seconds.
 const REFIT: u32 = 10;
-/// A rival that says nothing by itself is found by asking.
+/// The interval for probing all addresses, which finds conflicting hosts that send nothing by themselves.
 const ASK_ALL: Duration = Duration::from_secs(60);
-/// A known rival is asked sooner whether it is still there.
+/// The shorter interval for checking whether a known conflict persists.
 const ASK_CLAIMED: Duration = Duration::from_secs(10);
 
+/// Detects and reports conflicts until the task is dropped.
 pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
     let claims = Locked::<Claims>::default();
     let _pings = Task::spawn(reachability::watch(addresses.clone(), claims.clone(), ping_nodes));
@@ -48,7 +49,7 @@ pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>
                 () = arrived => rivals.ears.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
                 () = &mut tick => break,
             }
-            // A flood of claims must not keep the thread.
+            // Yield, so that a flood of frames cannot starve other tasks.
             tokio::task::yield_now().await;
         }
     }
@@ -58,12 +59,12 @@ pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>
 struct Rivals {
     services: Arc<BTreeSet<IpAddr>>,
     ears: Vec<Ear>,
-    /// The addresses to which the ears were fitted.
+    /// The addresses for which the listeners were opened.
     held: Vec<IpAddr>,
     seconds: u32,
-    /// An ear could not be opened, and that was reported.
+    /// Whether a failure to open a listener has been reported.
     deaf: bool,
-    /// The last list of rivals was not empty.
+    /// Whether the last report listed any conflict.
     any_reported: bool,
 }
 
@@ -75,10 +76,10 @@ impl Rivals {
             self.held = addresses.held.keys().copied().collect();
             let fitted = self.fit_ears(addresses);
             if let Err(why) = &fitted {
-                let text = format!("Other machines that claim an address of ours are not noticed: {why}");
-                reporter.send(Report::Found(Finding::new(ABOUT, text)));
+                let text = format!("cannot detect address conflicts: {why}");
+                reporter.send(Report::Found(Finding::new(FindingKind::ConflictDetection, text)));
             } else if self.deaf {
-                reporter.send(Report::Mended(ABOUT.to_owned()));
+                reporter.send(Report::Mended(FindingKind::ConflictDetection.into()));
             }
             self.deaf = fitted.is_err();
         }
@@ -91,8 +92,8 @@ impl Rivals {
         }
     }
 
-    /// One ear for each segment of held addresses. An error on one leaves the others open.
-    fn fit_ears(&mut self, addresses: &Addresses) -> Result<(), String> {
+    /// Opens a listener for each segment with held addresses. An error on one leaves the others open.
+    fn fit_ears(&mut self, addresses: &Addresses) -> Result<(), NetworkError> {
         let snapshot = if self.held.is_empty() { Snapshot::default() } else { kernel::snapshot()? };
         let segments = snapshot.segments(&snapshot.find_all(addresses.specs()))?;
         let is_service = |ip: &IpAddr| self.services.contains(ip) || addresses.held.contains_key(ip);
@@ -102,7 +103,7 @@ impl Rivals {
             same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
             match same.map_or_else(|| Asker::open(&snapshot, segment.clone(), is_service).and_then(Ear::new), Ok) {
                 Ok(ear) => self.ears.push(ear),
-                Err(error) => fitted = Err(format!("cannot listen on {}: {error}", segment.interface.name)),
+                Err(error) => fitted = Err(NetworkError::packet_socket(&segment.interface.name, error)),
             }
         }
         fitted
@@ -113,7 +114,7 @@ impl Rivals {
 struct Ear {
     arrivals: Arrivals,
     asker: Asker,
-    /// Addresses that wait to be asked for.
+    /// Addresses that are waiting to be probed.
     due: VecDeque<IpAddr>,
     asked_all: Option<Instant>,
     asked_claimed: Option<Instant>,
@@ -142,7 +143,7 @@ impl Ear {
         }
     }
 
-    /// Asks for what is due, as far as the pace allows.
+    /// Sends the due probes, as far as the rate limit allows.
     fn ask(&mut self, claims: &Claims, now: Instant) {
         let (ips, decoys) = (&self.asker.segment.ips, &self.asker.decoys);
         let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);

@@ -1,21 +1,22 @@
-//! Interfaces and addresses of this machine at one moment: where an address is, and where it would go.
-//! Not here: reading them (kernel.rs), changing anything.
+//! A snapshot of this node's interfaces and addresses, and the choice of an interface for a service address.
 
+use super::error::NetworkError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use systole_config::address::AddressSpec;
 use systole_sys::netlink::{Address, AddressOn, Interface};
 
+/// The interfaces and addresses at one moment.
 #[derive(Debug, Default)]
 pub struct Snapshot {
     pub interfaces: Vec<Interface>,
     /// On each interface, primary addresses come before their secondaries.
     pub addresses: Vec<AddressOn>,
-    /// Positions in `addresses`. Without them a thousand addresses would cost a million comparisons.
+    /// An index into `addresses`, which avoids quadratic searches with thousands of addresses.
     positions: BTreeSet<(IpAddr, usize)>,
 }
 
-/// Addresses of one family on one interface. One socket can ask for all of them.
+/// Addresses of one family on one interface, which one socket can probe.
 #[derive(Debug, Clone)]
 pub struct Segment {
     pub interface: Interface,
@@ -25,7 +26,7 @@ pub struct Segment {
     pub ips: Vec<IpAddr>,
 }
 
-/// An IPv4 network on the interface of that number.
+/// An IPv4 subnet on the interface with the given index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subnet {
     pub index: u32,
@@ -33,42 +34,49 @@ pub struct Subnet {
     pub prefix: u8,
 }
 
+/// Returns the address if it is IPv4.
 pub fn v4(ip: IpAddr) -> Option<Ipv4Addr> {
     if let IpAddr::V4(ip) = ip { Some(ip) } else { None }
 }
 
 impl Snapshot {
+    /// Indexes the kernel's lists.
     pub fn new(interfaces: Vec<Interface>, addresses: Vec<AddressOn>) -> Snapshot {
         Snapshot { positions: addresses.iter().map(|on| on.ip).zip(0..).collect(), interfaces, addresses }
     }
 
+    /// Finds an interface by index.
     pub fn interface(&self, index: u32) -> Option<&Interface> {
         self.interfaces.iter().find(|interface| interface.index == index)
     }
 
+    /// Finds the instances of `ip` on any interface.
     pub fn with_ip(&self, ip: IpAddr) -> impl Iterator<Item = &AddressOn> {
         self.positions.range((ip, 0)..(ip, usize::MAX)).filter_map(|(_, at)| self.addresses.get(*at))
     }
 
+    /// Whether any interface has `ip`.
     pub fn has_ip(&self, ip: IpAddr) -> bool {
         self.with_ip(ip).next().is_some()
     }
 
-    /// Where a service address is present, whatever its label or prefix. That is usually nowhere or at one place.
+    /// Finds the instances of a service address, whatever their label or prefix. There is usually at most one.
     pub fn find(&self, spec: &AddressSpec) -> impl Iterator<Item = &AddressOn> {
         let is_named = |index, name: &String| self.interface(index).is_some_and(|interface| interface.name == *name);
         self.with_ip(spec.ip).filter(move |on| spec.interface.as_ref().is_none_or(|name| is_named(on.index, name)))
     }
 
+    /// Whether the address is present, on its configured interface if it has one.
     pub fn has(&self, spec: &AddressSpec) -> bool {
         self.find(spec).next().is_some()
     }
 
+    /// Finds the instances of several service addresses.
     pub fn find_all<'a>(&self, specs: impl IntoIterator<Item = &'a AddressSpec>) -> Vec<Address> {
         specs.into_iter().flat_map(|spec| self.find(spec)).map(AddressOn::address).collect()
     }
 
-    /// Seconds until the kernel removes the first of them. `None` if one is missing, unusable or permanent.
+    /// Returns the shortest remaining lifetime in seconds, or `None` if an address is missing, tentative or permanent.
     pub fn lasting_s(&self, specs: &[AddressSpec]) -> Option<u32> {
         let left = specs.iter().map(|spec| match self.find(spec).collect::<Vec<_>>()[..] {
             [only] if !only.tentative => only.valid_s,
@@ -82,45 +90,53 @@ impl Snapshot {
         self.addresses.iter().filter(move |on| on.index == index && !on.tentative && !is_service(&on.ip))
     }
 
+    /// Returns the local addresses in a subnet.
     pub fn within(&self, Subnet { index, first, prefix }: Subnet) -> impl Iterator<Item = &AddressOn> {
         let alike = self.addresses.iter().filter(move |on| (on.index, on.prefix) == (index, prefix));
         alike.filter(move |on| on.network_contains(first.into()))
     }
 
-    /// Where a service address would go. What is not written comes from the interface whose network contains it.
-    pub fn place(&self, spec: &AddressSpec) -> Result<Address, String> {
+    /// Resolves a service address. An unspecified interface or prefix comes from the local subnet that contains it.
+    pub fn place(&self, spec: &AddressSpec) -> Result<Address, NetworkError> {
         let ip = spec.ip;
         let named = spec.interface.as_ref().map(|name| {
             let found = self.interfaces.iter().find(|interface| interface.name == *name);
-            found.map(|interface| interface.index).ok_or_else(|| format!("{ip}: there is no interface {name}"))
+            found.map(|interface| interface.index).ok_or_else(|| NetworkError::NoInterface { ip, name: name.clone() })
         });
         let (index, prefix) = match (named.transpose()?, spec.prefix) {
             (Some(index), Some(prefix)) => (index, prefix),
             (named, prefix) => {
                 let fits = |on: &&AddressOn| named.is_none_or(|index| on.index == index) && on.network_contains(ip);
                 let rank = |on: &&AddressOn| (on.prefix, self.interface(on.index).is_some_and(|i| i.up));
-                let network = self.addresses.iter().filter(fits).max_by_key(rank).ok_or_else(|| match named {
-                    Some(_) => format!("{ip}: its network is not known; write {ip}/24, say"),
-                    None => format!("{ip}: no interface here is in its network; write {ip}/24/eth0, say"),
+                let network = self.addresses.iter().filter(fits).max_by_key(rank).ok_or(match named {
+                    Some(_) => NetworkError::UnknownPrefix(ip),
+                    None => NetworkError::NoSubnet(ip),
                 })?;
                 (network.index, prefix.unwrap_or(network.prefix))
             }
         };
-        // As the agent IPaddr2 has it. Networks of one or two addresses have no broadcast address.
-        let last = v4(ip).filter(|_| prefix <= 30).map(|ip| Ipv4Addr::from_bits(ip.to_bits() | (u32::MAX >> prefix)));
-        let label = self.interface(index).filter(|_| ip.is_ipv4()).and_then(|interface| spec.label_on(&interface.name));
+        // Derive the broadcast address as IPaddr2 does. A /31 or /32 has none.
+        let last = match ip {
+            IpAddr::V4(ip) if prefix <= 30 => Some(Ipv4Addr::from_bits(ip.to_bits() | (u32::MAX >> prefix))),
+            _ => None,
+        };
+        let label = match self.interface(index) {
+            Some(interface) if ip.is_ipv4() => spec.label_on(&interface.name),
+            _ => None,
+        };
         Ok(Address { index, ip, prefix, label, broadcast: spec.broadcast.or(last) })
     }
 
-    pub fn place_all(&self, specs: &[AddressSpec]) -> Result<Vec<Address>, String> {
+    /// Resolves several service addresses, stopping at the first error.
+    pub fn place_all(&self, specs: &[AddressSpec]) -> Result<Vec<Address>, NetworkError> {
         specs.iter().map(|spec| self.place(spec)).collect()
     }
 
     /// Sorts addresses by interface and family, and keeps their order within each.
-    pub fn segments(&self, places: &[Address]) -> Result<Vec<Segment>, String> {
+    pub fn segments(&self, places: &[Address]) -> Result<Vec<Segment>, NetworkError> {
         let (mut segments, mut seen) = (BTreeMap::new(), BTreeSet::new());
         for &Address { index, ip, prefix, .. } in places.iter().filter(|place| seen.insert((place.index, place.ip))) {
-            let interface = self.interface(index).ok_or_else(|| format!("the interface of {ip} is gone"))?;
+            let interface = self.interface(index).ok_or(NetworkError::InterfaceGone(ip))?;
             let new = || Segment { interface: interface.clone(), first: ip, prefix, ips: Vec::new() };
             segments.entry((index, ip.is_ipv6())).or_insert_with(new).ips.push(ip);
         }

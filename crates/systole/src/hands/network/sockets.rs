@@ -1,4 +1,4 @@
-//! Sockets of systole-sys in the runtime: waiting for them, and closing them without a wait.
+//! Async adapters for the sockets of systole-sys: waiting for input, and closing without blocking.
 
 use crate::hands::agent::readiness;
 use std::io;
@@ -13,21 +13,24 @@ use tokio::io::unix::AsyncFd;
 pub struct Arrivals(AsyncFd<OwnedFd>);
 
 impl Arrivals {
+    /// Registers a duplicate of the socket with the runtime.
     pub fn at(socket: &impl AsFd) -> io::Result<Arrivals> {
         readiness::register(socket.as_fd().try_clone_to_owned()?).map(Arrivals)
     }
 
+    /// Polls for new input.
     pub fn poll(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.poll_read_ready(context).map_ok(|mut ready| ready.clear_ready())
     }
 
+    /// Waits for new input.
     pub async fn next(&self) -> io::Result<()> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 }
 
-/// Closing a packet socket waits some milliseconds for the kernel, and a takeover may be next. So another thread closes it.
-/// Drop its [`Arrivals`] first.
+/// A packet socket that is closed on another thread, because closing blocks for milliseconds and could delay a
+/// failover. Drop its [`Arrivals`] first.
 #[derive(Debug)]
 pub struct PacketSocket<T: Send + Sync + 'static> {
     socket: Arc<T>,
@@ -36,6 +39,7 @@ pub struct PacketSocket<T: Send + Sync + 'static> {
 }
 
 impl<T: Send + Sync> PacketSocket<T> {
+    /// Takes ownership of the socket.
     pub fn new(socket: T) -> PacketSocket<T> {
         let socket = Arc::new(socket);
         PacketSocket { _closer: Closer(Some(Arc::clone(&socket))), socket }

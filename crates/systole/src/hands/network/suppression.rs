@@ -1,6 +1,5 @@
-//! Finds out, while both nodes live, whether the network answers ARP from a cache. EVPN switches and access points do, also for a
-//! machine that has died. The standby requests a service address, and asks the active node whether it has seen the request.
-//! Not here: proxies that answer for any address (wire/decoys.rs), what follows for a failover (core, group/probing.rs).
+//! Detects whether the network answers ARP from a cache, as EVPN switches and access points do even for a dead host.
+//! The standby sends an ARP request for a service address, and asks the active node whether it received it.
 
 use super::kernel;
 use super::reporter::Reporter;
@@ -13,7 +12,7 @@ use crate::hands::asides::{Aside, Others};
 use crate::hands::task::Task;
 use crate::hands::tick;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -31,7 +30,7 @@ const PERIOD_S: u32 = 15;
 const QUICK_TRIES: u32 = 5;
 const ARP_TIMEOUT: Duration = Duration::from_millis(100);
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A single request may have been dropped from a full queue.
+/// How many consecutive requests must go unseen, because a full queue may drop one.
 const UNSEEN_IN_A_ROW: u32 = 2;
 /// A peer chooses the keys of the listeners, so their number is bounded.
 const LISTENERS_MAX: usize = 64;
@@ -48,13 +47,14 @@ struct PeerReport {
 #[derive(Debug)]
 pub struct ArpSuppression {
     peers: Others,
-    /// By interface index, and by the address from which a peer sends its requests.
+    /// The listening sockets, by interface index and the peer's source address.
     listeners: BTreeMap<(u32, IpAddr), PacketSocket<Prober>>,
     peer_reports: watch::Sender<Option<PeerReport>>,
     _tester: Task,
 }
 
 impl ArpSuppression {
+    /// Starts testing the networks of all groups that use ARP probes.
     pub fn new(configuration: &Configuration, peers: Others, reports: UnboundedSender<Report>) -> ArpSuppression {
         let groups = configuration.groups.iter().zip(&configuration.core.groups);
         let probed = groups.filter(|(_, settings)| settings.probe == Probing::On && !peers.nodes.is_empty());
@@ -83,6 +83,7 @@ impl ArpSuppression {
         }
     }
 
+    /// Handles the active node's report on whether it received request `number`.
     pub fn reported(&self, node: NodeName, number: u32, seen: bool) {
         self.peer_reports.send_replace(Some(PeerReport { node, number, seen }));
     }
@@ -123,7 +124,7 @@ impl Tester {
         }
     }
 
-    /// One for each interface with service addresses that are on another node.
+    /// Returns one segment for each interface whose service addresses are on another node.
     fn segments(&self, snapshot: &Snapshot) -> Vec<Segment> {
         let absent = self.specs.iter().filter(|spec| !snapshot.has_ip(spec.ip));
         let places: Vec<_> = absent.filter_map(|spec| snapshot.place(spec).ok()).collect();
@@ -132,7 +133,8 @@ impl Tester {
         segments
     }
 
-    /// `None` unless both the network and the active node reply. A group may be down, so each `attempt` takes the next address.
+    /// Runs one test. Returns `None` unless both the network and the active node reply. A group may be down, so each
+    /// `attempt` uses the next address.
     async fn test(&mut self, snapshot: &Snapshot, segment: Segment, attempt: u32) -> Option<ArpTest> {
         let target = *segment.ips.get((attempt as usize).checked_rem(segment.ips.len())?)?;
         let mut asker = Asker::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
@@ -152,10 +154,10 @@ impl Tester {
 
     fn report(&self, result: ArpTest) {
         let ArpTest { interface, node, cached, .. } = &result;
-        let about = format!("ARP on {interface}");
+        let about = FindingKind::ArpSuppression.of(interface);
         let text = format!(
-            "the network on {interface} answers ARP for {node} from a cache (ARP suppression), so a failover goes by silence \
-             alone and waits for deadtime"
+            "the network on {interface} answers ARP for {node} from a cache (ARP suppression), so a failover \
+             cannot use ARP probes and waits for deadtime"
         );
         self.reporter.send(match cached {
             true => Report::Found(Finding { remark: true, ..Finding::new(about, text) }),

@@ -1,4 +1,4 @@
-//! What the tests of the network share: a node with its reports, and a machine at the other end of the cable.
+//! Fixtures for network tests: a node with its reports, and a host at the far end of a veth pair.
 #![allow(clippy::unwrap_used)]
 
 use super::Network;
@@ -12,7 +12,7 @@ pub fn spec(word: &str) -> AddressSpec {
     AddressSpec::parse(&[word.to_owned()]).unwrap()
 }
 
-/// Its service addresses are 10.9.0.50 to 10.9.0.99.
+/// Creates a node whose service addresses are 10.9.0.50 to 10.9.0.99.
 pub fn node(lifetime_s: Option<u32>) -> (Network, UnboundedReceiver<Report>) {
     let (sender, reports) = unbounded_channel();
     (Network::new((50..100).map(|n| [10, 9, 0, n].into()).collect(), lifetime_s, sender), reports)
@@ -24,7 +24,7 @@ pub fn logged(reports: &mut UnboundedReceiver<Report>) -> Vec<String> {
     std::iter::from_fn(|| reports.try_recv().ok()).filter_map(text).collect()
 }
 
-/// The end `right` of the cable, in a network that ends with the process in it.
+/// A host that owns the veth end `right`, in a namespace that ends with its process.
 pub struct Far(pub Child);
 
 impl Far {
@@ -32,7 +32,7 @@ impl Far {
         let mut unshare = Command::new("unshare");
         unshare.args(["-n", "--", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut far = Far(unshare.spawn().unwrap());
-        // Once it has said something, it is in its network.
+        // The child's first output shows that it has entered its namespace.
         std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
         ip(&format!("link set right netns {}", far.0.id()));
         far.run("ip link set lo up; ip link set right up");

@@ -1,4 +1,4 @@
-//! Tests of `network`; what it promises, seen from outside.
+//! Tests of service addresses through the executor, against the real kernel.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::executor::Surroundings;
 use crate::hands::testing::{Bench, LIFETIME_S, Stage, VirtualTime, address, block_until, cable, in_private_network};
@@ -84,7 +84,7 @@ fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
         cable();
         for (word, says) in [
             ("IPaddr2::10.9.0.7/24/eth9", "there is no interface eth9"),
-            ("192.0.2.7", "no interface here is in its network; write 192.0.2.7/24/eth0"),
+            ("192.0.2.7", "no interface is in this subnet; specify one in haresources, for example 192.0.2.7/24/eth0"),
         ] {
             let stage = Stage::new();
             let mut bench = Bench::new(vec![vec![stage.agent("first", ""), address(word)]], &Surroundings::default());
@@ -99,7 +99,7 @@ fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
 fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() {
     in_private_network(|| async {
         cable();
-        // Too short a packet for IPv6: the kernel refuses the address, not we.
+        // The MTU is too small for IPv6, so the kernel rejects the address.
         ip("link set right mtu 1000");
         let words = ["10.9.0.7/24/left", "IPv6addr::fd09::7/64/right", "10.9.0.8/24/left", "10.9.0.9/24/eth9"];
         let groups = words.iter().map(|word| vec![address(word)]).collect();
@@ -125,7 +125,7 @@ fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() 
     });
 }
 
-/// Every ARP frame that the other end of the cable hears.
+/// A capture of all ARP frames in the namespace.
 struct Ear(OwnedFd);
 
 impl Ear {
@@ -141,8 +141,8 @@ impl Ear {
         self.heard()
     }
 
-    /// Operation (1 request, 2 reply) and address of each gratuitous one so far. The watch for rivals asks too, and this
-    /// machine's other card answers.
+    /// Returns the operation (1 request, 2 reply) and address of each gratuitous ARP so far. Skips the probes of
+    /// conflict detection, and the replies of the other local interface.
     fn heard(&self) -> Vec<(u8, [u8; 4])> {
         let mut all = Vec::new();
         let mut frame = [0u8; 128];
@@ -167,12 +167,12 @@ fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
         let ear = Ear::open();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
         let mut bench = Bench::new(vec![group], &Surroundings::default());
-        // Each address once before any a second time: the last of many shall not wait for the replies of the others.
+        // All requests precede all replies, so that the last address is announced early.
         let round = [(1, [10, 9, 0, 7]), (1, [10, 9, 0, 8]), (2, [10, 9, 0, 7]), (2, [10, 9, 0, 8])];
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(ear.heard_after(100).await, round, "at once");
         assert_eq!(ear.heard_after(800).await, []);
-        // Where there is no room for both forms, the other one is said the next time.
+        // The forms alternate, in case the rate limit allows only one.
         let [a, b, c, d] = round;
         assert_eq!(ear.heard_after(200).await, [c, d, a, b], "again by itself");
         assert_eq!(bench.work(0, JobKind::Announce).await, Outcome::Done);
@@ -222,7 +222,7 @@ fn a_removed_address_is_put_back_and_a_fight_is_told() {
             ip("addr del 10.9.0.7/24 dev left");
             until("the address is back", || there("10.9.0.7/24 brd 10.9.0.255 scope global secondary left:0")).await;
         }
-        bench.note("10.9.0.7 was removed by somebody else; it is put back").await;
+        bench.note("10.9.0.7 was removed by another program; restored it").await;
         // The kernel itself drops IPv6 addresses of an interface that goes down.
         ip("link set left down");
         ip("link set left up");
@@ -230,7 +230,7 @@ fn a_removed_address_is_put_back_and_a_fight_is_told() {
         ip("addr del 10.9.0.7/24 dev left");
         until("the address is back", || there("10.9.0.7")).await;
         ip("addr del 10.9.0.7/24 dev left");
-        bench.note("another program fights").await;
+        bench.note("find and stop the program that removes it").await;
         assert!(!there("10.9.0.7"));
         tokio::time::sleep(Duration::from_millis(9500)).await;
         assert!(!there("10.9.0.7"), "the pause is 10 s");
@@ -288,14 +288,14 @@ fn what_is_found_running_is_announced_again_once_heart_says_that_it_is_ours() {
         ear.heard();
         let groups = bench.groups.clone();
         bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
-        // The link that came back has rounds of its own, one of them between these two.
+        // The restored link has its own announcements, one of which falls between these two.
         for (what, after_ms) in [("at once", 100), ("for the link", 750), ("a second later", 300)] {
             // In both forms; which is first changes from time to time.
             let mut both = ear.heard_after(after_ms).await;
             both.sort_unstable();
             assert_eq!(both, [(1, [10, 9, 0, 7]), (2, [10, 9, 0, 7])], "{what}");
         }
-        // Said again it begins nothing anew.
+        // Another renewal does not restart the announcements.
         bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
         assert_eq!(ear.heard_after(100).await, []);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
@@ -310,7 +310,7 @@ fn an_address_that_the_kernel_calls_a_duplicate_is_added_anew_once() {
         cable();
         let there = || ip("-6 -o addr show dev left to fd09::7");
         let mut bench = Bench::new(vec![vec![address("fd09::7/64/left")]], &Surroundings::default());
-        // Whatever another program did: it has to be usable after a start.
+        // A start must make the address usable even if another program added it as tentative.
         std::fs::write("/proc/sys/net/ipv6/conf/left/dad_transmits", "100").unwrap();
         ip("addr add fd09::7/64 dev left");
         assert!(there().contains("tentative"), "{}", there());
@@ -328,7 +328,7 @@ fn an_address_that_the_kernel_calls_a_duplicate_is_added_anew_once() {
             !there().contains("tentative")
         })
         .await;
-        bench.note("fd09::7 was marked as a duplicate (dadfailed) and could not be used; it is added anew").await;
+        bench.note("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again").await;
         assert!(there().contains("fd09::7") && !there().contains("dadfailed"), "{}", there());
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
     });

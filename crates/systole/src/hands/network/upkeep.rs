@@ -1,6 +1,5 @@
-//! Other programs change interfaces, addresses and routes too. Here is the one subscription to the kernel's events about interfaces
-//! and addresses, and what each event calls for.
-//! Not here: a lost carrier as a ground for a move. Heart sees that by itself.
+//! Subscribes to the kernel's interface and address events, and repairs what other programs have changed. The heart
+//! process monitors the carrier separately for failover.
 
 pub mod audit;
 pub mod placement;
@@ -15,7 +14,7 @@ use super::wire::announcers::REPEATS;
 use crate::bridge::Level;
 use crate::hands::task::{Locked, Task};
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use placement::Placement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -23,16 +22,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_sys::netlink::{KernelEvent, Netlink, Watch};
 
-const ABOUT: &str = "the events of the kernel";
 const REOPEN: Duration = Duration::from_secs(1);
 
+/// Handles kernel events until the task is dropped, and resubscribes after errors.
 pub async fn follow_events(addresses: Locked<Addresses>, mut placement: Placement) {
     let reporter = addresses.lock().reporter.clone();
     loop {
         let Err(error) = follow(&addresses, &mut placement).await;
-        reporter.log(Level::Error, format!("cannot watch addresses: {error}; trying again"));
-        let text = format!("changes of interfaces are not noticed: {error}; trying again");
-        reporter.send(Report::Found(Finding::new(ABOUT, text)));
+        reporter.log(Level::Error, format!("cannot monitor interfaces and addresses: {error}; retrying"));
+        let text = format!("cannot detect changes to interfaces and addresses: {error}; retrying");
+        reporter.send(Report::Found(Finding::new(FindingKind::KernelEvents, text)));
         tokio::time::sleep(REOPEN).await;
     }
 }
@@ -40,7 +39,7 @@ pub async fn follow_events(addresses: Locked<Addresses>, mut placement: Placemen
 async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std::io::Result<Infallible> {
     let mut events = Watch::open()?;
     let arrivals = Arrivals::at(&events)?;
-    addresses.lock().reporter.send(Report::Mended(ABOUT.to_owned()));
+    addresses.lock().reporter.send(Report::Mended(FindingKind::KernelEvents.into()));
     let (mut carriers, mut macs, mut bursts) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     // Anything may have happened before the socket was open.
     let mut batch = vec![KernelEvent::Overrun];
@@ -81,13 +80,13 @@ fn changed_hardware_addresses(known: &mut BTreeMap<u32, Mac>) -> Vec<u32> {
     changed.map(|(index, _)| index).collect()
 }
 
-/// What a batch of events says.
+/// The summary of a batch of kernel events.
 #[derive(Default, PartialEq)]
 struct News {
     overrun: bool,
     /// A held address has failed duplicate detection.
     duplicate: bool,
-    /// An address of the machine was added behind another one, which may be held.
+    /// One of the node's own addresses was added as a secondary, possibly behind a service address.
     secondary: bool,
     /// Held addresses that this program did not remove itself.
     removed: BTreeSet<IpAddr>,
@@ -119,7 +118,7 @@ impl News {
     }
 }
 
-/// Announces what is held on an interface three times, because a switch may forward nothing in its first moments.
+/// Announces an interface's held addresses three times, because a switch port may not forward at first.
 async fn burst(addresses: Locked<Addresses>, index: u32) {
     let [first, second, _] = REPEATS;
     for pause in [Duration::ZERO, first, second] {

@@ -1,5 +1,4 @@
-//! The frames that hands sends and hears: ARP, neighbour discovery, ICMP echo.
-//! Not here: when they are sent, what an answer means.
+//! Sends and receives ARP, neighbour discovery and ICMP echo frames.
 
 pub mod announcers;
 pub mod asker;
@@ -10,6 +9,7 @@ pub mod ping;
 /// A hardware address.
 pub type Mac = [u8; 6];
 
+/// Formats a MAC address as `02:00:00:00:00:01`.
 pub fn spell(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }

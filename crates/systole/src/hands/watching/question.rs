@@ -1,7 +1,6 @@
-//! One question to a service: a page, a port, a process, a program of the operator.
-//! Not here: how often, and what follows (watching.rs).
+//! Health checks: HTTP, TLS, a TCP port, a process name, or an operator's program.
 
-use crate::hands::agent::process::{Call, CallError, Turn, exit_words};
+use crate::hands::agent::process::{Call, CallError, ExitFailure, Turn};
 use crate::machine::family::Kin;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,11 +10,11 @@ use systole_config::watching::{Check, Expect, Url};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-/// A status line is within this.
+/// The longest HTTP status line that is read.
 const LINE_MAX: usize = 1024;
-/// Of a page so much is searched for its word.
+/// How many bytes of a response are searched for the expected text.
 const PAGE_MAX: u64 = 256 * 1024;
-/// The beginning of a TLS 1.2 conversation without a name: every TLS server answers it, with a handshake or an alert.
+/// A minimal TLS 1.2 ClientHello without SNI. Every TLS server responds with a handshake or an alert.
 const CLIENT_HELLO: [u8; 52] = {
     let mut hello = [0x5a; 52];
     // Record: handshake, TLS 1.0, 47 bytes. Handshake: client hello, 43 bytes, TLS 1.2.
@@ -35,14 +34,14 @@ const CLIENT_HELLO: [u8; 52] = {
     hello
 };
 
-/// What is asked.
+/// A health check of one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Question {
     Page {
         url: Url,
         expect: Option<Expect>,
     },
-    /// Does a web server live there, of which nobody has said more? What its pages say is the affair of the application.
+    /// The default check for a web server. Any response passes, because error pages are the application's concern.
     Server {
         at: SocketAddr,
     },
@@ -74,8 +73,39 @@ impl fmt::Display for Question {
     }
 }
 
+/// A failed health check. `target` is the URL or the port that was checked.
+#[derive(Debug, thiserror::Error)]
+pub enum HealthCheckError {
+    #[error("no answer from {target}: {error}")]
+    Io { target: String, error: std::io::Error },
+    #[error("no answer from {target} within {after:?}")]
+    Timeout { target: String, after: Duration },
+    #[error("no answer from {target} within {seconds} s")]
+    Unresponsive { target: String, seconds: u64 },
+    #[error("no answer from {target} within {seconds} s, and the server's processes are frozen")]
+    Frozen { target: String, seconds: u64 },
+    #[error("{last}; retried for {span:?}")]
+    Persistent { last: Box<HealthCheckError>, span: Duration },
+    #[error("{target} did not send a TLS response")]
+    NotTls { target: String },
+    #[error("{target} did not send an HTTP response")]
+    NotHttp { target: String },
+    #[error("{target} answers {status}, expected {expected}")]
+    WrongStatus { target: String, status: String, expected: u16 },
+    #[error("{target} answers {status}")]
+    ServerError { target: String, status: String },
+    #[error("the response from {target} does not contain {expected:?}")]
+    TextMissing { target: String, expected: String },
+    #[error("the process {name} is not running")]
+    NoProcess { name: String },
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(transparent)]
+    Exit(#[from] ExitFailure),
+}
+
 impl Question {
-    /// What the files ask for; nothing where the unit or the process itself is all.
+    /// Creates the configured check. Returns `None` if only the unit or process is to be monitored.
     pub fn of(check: &Check, expect: Option<&Expect>) -> Option<Question> {
         Some(match check {
             Check::Http(url) => Question::Page { url: url.clone(), expect: expect.cloned() },
@@ -87,7 +117,7 @@ impl Question {
         })
     }
 
-    /// The same where these addresses are on another node: what names one of them is asked of this node itself.
+    /// Redirects the check to loopback if it targets one of the addresses that are `elsewhere`, on another node.
     #[must_use]
     pub fn asked_here(mut self, elsewhere: &[IpAddr]) -> Question {
         let host = match &mut self {
@@ -103,7 +133,7 @@ impl Question {
         self
     }
 
-    /// What is asked of a web server whose page the files do not name: the first one, if they expect something of it.
+    /// Returns the check for a web server without a configured URL. An expectation applies to the path `/`.
     pub fn guessed(at: SocketAddr, expect: Option<&Expect>) -> Question {
         let url = || Url { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
         match expect {
@@ -112,17 +142,17 @@ impl Question {
         }
     }
 
-    /// Asks. Only a program has a deadline of its own.
+    /// Runs the check. `deadline` applies only to a program; the caller must time out the other kinds.
     ///
     /// # Errors
-    /// A sentence: what was wrong with the answer, or that there was none.
-    pub async fn ask(&self, deadline: Duration, turn: &Turn) -> Result<(), String> {
-        let none = |error: std::io::Error| format!("no answer from {self}: {error}");
+    /// Fails if the response is missing or wrong.
+    pub async fn ask(&self, deadline: Duration, turn: &Turn) -> Result<(), HealthCheckError> {
+        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
         match self {
             Question::Page { url, expect } => self.page_is_good(url, expect.as_ref()).await,
             Question::Server { at } => {
                 let mut stream = TcpStream::connect(at).await.map_err(none)?;
-                // Some servers close a connection without a word, by their settings: that is an answer as well.
+                // Some servers are configured to close the connection without a response. That passes too.
                 let _ = stream.write_all(head("HEAD", &at.ip().to_string(), "/").as_bytes()).await;
                 let _ = stream.read_u8().await;
                 Ok(())
@@ -132,50 +162,58 @@ impl Question {
                 stream.write_all(&CLIENT_HELLO).await.map_err(none)?;
                 match stream.read_u8().await.map_err(none)? {
                     21 | 22 => Ok(()),
-                    _ => Err(format!("what answers at {self} does not speak TLS")),
+                    _ => Err(HealthCheckError::NotTls { target: self.to_string() }),
                 }
             }
             Question::Port { host, port } => connect(host, *port).await.map(drop).map_err(none),
             Question::Process { name } if runs(name) => Ok(()),
-            Question::Process { name } => Err(format!("no process {name} runs")),
+            Question::Process { name } => Err(HealthCheckError::NoProcess { name: name.clone() }),
             Question::Program { path } => run(path, deadline, turn).await,
         }
     }
 
-    /// Any answer but a 5xx is a good one, unless the files expect something.
-    async fn page_is_good(&self, url: &Url, expect: Option<&Expect>) -> Result<(), String> {
-        let none = |error: std::io::Error| format!("no answer from {self}: {error}");
+    /// Checks a URL. Any status below 500 passes, unless an expectation is configured.
+    async fn page_is_good(&self, url: &Url, expect: Option<&Expect>) -> Result<(), HealthCheckError> {
+        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
         let method = if matches!(expect, Some(Expect::Text(_))) { "GET" } else { "HEAD" };
         let stream = connect(&url.host, url.port).await.map_err(none)?;
         let (line, stream) = answer(stream, method, url).await.map_err(none)?;
         let Some((code, answer)) = status(&line) else {
-            return Err(format!("what answers at {self} is no web server"));
+            return Err(HealthCheckError::NotHttp { target: self.to_string() });
         };
         match expect {
-            Some(Expect::Status(wanted)) if code != *wanted => {
-                Err(format!("{self} answers {answer}, and not {wanted}"))
-            }
+            Some(Expect::Status(wanted)) if code != *wanted => Err(HealthCheckError::WrongStatus {
+                target: self.to_string(),
+                status: answer.to_owned(),
+                expected: *wanted,
+            }),
             Some(Expect::Status(_)) => Ok(()),
-            _ if code >= 500 => Err(format!("{self} answers {answer}")),
+            _ if code >= 500 => {
+                Err(HealthCheckError::ServerError { target: self.to_string(), status: answer.to_owned() })
+            }
             Some(Expect::Text(word)) => {
                 let mut page = Vec::new();
                 stream.take(PAGE_MAX).read_to_end(&mut page).await.map_err(none)?;
                 let there = String::from_utf8_lossy(&page).contains(word);
-                if there { Ok(()) } else { Err(format!("{self} does not say {word:?}")) }
+                if there {
+                    Ok(())
+                } else {
+                    Err(HealthCheckError::TextMissing { target: self.to_string(), expected: word.clone() })
+                }
             }
             None => Ok(()),
         }
     }
 }
 
-/// Asks for a page; gives the first line of the answer, and the rest of it.
+/// Sends an HTTP request, and returns the status line and a reader for the rest.
 pub async fn answer(mut stream: TcpStream, method: &str, url: &Url) -> std::io::Result<(String, BufReader<TcpStream>)> {
     stream.write_all(head(method, &url.host, &url.path).as_bytes()).await?;
     let mut stream = BufReader::new(stream);
     Ok((status_line(&mut stream).await?, stream))
 }
 
-/// What a web server says first: `200`, and `200 OK`. Nothing for anybody else.
+/// Parses an HTTP status line into its code and its text, such as `200` and `200 OK`.
 pub fn status(line: &str) -> Option<(u16, &str)> {
     let (version, answer) = line.split_once(' ')?;
     let answer = answer.trim();
@@ -184,7 +222,7 @@ pub fn status(line: &str) -> Option<(u16, &str)> {
 }
 
 fn head(method: &str, host: &str, path: &str) -> String {
-    // Without them a strict server takes the end of an IPv6 address for a port, and refuses it.
+    // Without brackets, a strict server reads the end of an IPv6 address as a port and rejects the request.
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\nUser-Agent: systole\r\nConnection: close\r\n\r\n")
 }
@@ -206,7 +244,7 @@ async fn status_line(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<S
     Ok(String::from_utf8_lossy(&line).trim_end().to_owned())
 }
 
-/// By its name as the kernel has it (15 letters), or by the path of its program.
+/// Whether a process has this name (truncated to the kernel's 15 characters) or this executable path.
 fn runs(name: &str) -> bool {
     let is = |pid: i32| {
         let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
@@ -218,15 +256,9 @@ fn runs(name: &str) -> bool {
     Kin::all().into_iter().any(|kin| is(kin.pid))
 }
 
-async fn run(path: &std::path::Path, deadline: Duration, turn: &Turn) -> Result<(), String> {
-    match Call::plain(path.to_owned(), [""; 0], deadline).run(turn).await {
-        Ok(finished) if finished.status.success() => Ok(()),
-        Ok(finished) => {
-            Err(format!("{} gave {}{}", path.display(), exit_words(finished.status), finished.output.said()))
-        }
-        Err(CallError::Spawn { program, error }) => Err(format!("{program} cannot be run: {error}")),
-        Err(error) => Err(error.to_string()),
-    }
+async fn run(path: &std::path::Path, deadline: Duration, turn: &Turn) -> Result<(), HealthCheckError> {
+    let finished = Call::plain(path.to_owned(), [""; 0], deadline).run(turn).await?;
+    if finished.status.success() { Ok(()) } else { Err(finished.failure(path.display()).into()) }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! With the agents of the package resource-agents, in private namespaces.
+//! Tests with the agents of the resource-agents package, in private namespaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::executor::Surroundings;
@@ -83,7 +83,7 @@ fn an_agent_that_came_late_is_asked_again_for_its_times() {
     });
 }
 
-/// Its agent wants a tool that somebody has removed.
+/// The agent needs a tool that has been removed.
 #[test]
 fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
     in_private_network(|| async {
@@ -128,7 +128,7 @@ fn a6_an_agent_whose_monitor_denies_its_start_fails_the_group() {
         write_script(path, "#!/bin/sh\ncase $1 in\nmonitor) exit 7;;\nesac\nexit 0\n");
         let mut bench = Bench::new(vec![vec![ocf("Liar", "")]], &Surroundings::default());
         let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
-        assert_eq!(why, "ocf:heartbeat:Liar: its start succeeded, but it says that it does not run");
+        assert_eq!(why, "ocf:heartbeat:Liar: start succeeded, but the service is not running");
     });
 }
 
@@ -156,7 +156,7 @@ fn agents_see_their_parameters_and_who_they_are() {
     });
 }
 
-/// An agent with the functions that the real ones use; `monitor` is what it does when it is asked.
+/// Writes an agent that uses the real OCF shell functions and runs `monitor` in its monitor action.
 fn with_functions(name: &str, monitor: &str) -> Resource {
     let path = std::path::Path::new("/usr/lib/ocf/resource.d/heartbeat").join(name);
     let script = format!(
@@ -173,7 +173,7 @@ fn an_agent_that_denies_every_first_look_runs_after_its_start() {
     in_private_network(|| async {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         fresh("/run");
-        // As `dnsupdate` does it.
+        // The `dnsupdate` agent behaves like this.
         let first = with_functions("First", "ocf_is_probe && exit 7");
         let mut bench = Bench::new(vec![vec![first]], &Surroundings::default());
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
@@ -195,7 +195,7 @@ fn what_runs_and_is_not_well_runs() {
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
         bench
-            .note("Services ocf:heartbeat:Ill runs, but not as it should: monitor gave exit code 190: one disk of two")
+            .note("Services ocf:heartbeat:Ill is running but unhealthy: monitor ended with exit code 190: one disk of two")
             .await;
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
     });

@@ -1,4 +1,4 @@
-//! Tests of `hands::agent::process`; what it promises, seen from outside.
+//! Tests of process supervision, with real processes.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{LONG, UNTIL_TIMEOUT_IS_ARMED, hanging_disk, in_private_network, skip_time, until};
@@ -27,7 +27,7 @@ async fn nothing_of_our_own_environment_input_or_directory_is_inherited() {
     assert_eq!(lines, ["/", "HA_CURHOST=alpha", "PATH=/usr/bin:/bin", "PWD=/", "no input"]);
 }
 
-/// One service on a dead file server would hold up everything that hands does, until heart kills it, again and again.
+/// Otherwise one script on a dead file server would block the hands process, which would be killed repeatedly.
 #[test]
 fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
     in_private_network(|| async {
@@ -41,8 +41,8 @@ fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
             skip_time(LONG).await;
         });
         let why = hangs.unwrap_err().to_string();
-        assert!(why.ends_with("the disk on which it lies does not answer"), "{why}");
-        // Whatever comes up of it must not run beside the next job of its group.
+        assert!(why.ends_with("its file system is not responding"), "{why}");
+        // The process may still appear, and must not overlap with the group's next job.
         assert!(turn.0.try_lock().is_err());
         drop(disk);
         turn.wait().await;
@@ -65,7 +65,7 @@ async fn a_process_that_ignores_term_is_killed_at_its_deadline_with_all_it_start
         skip_time(LONG).await;
     });
     let error = ended.unwrap_err();
-    assert!(error.to_string().contains("did not end within 60s and was killed: before"), "{error}");
+    assert!(error.to_string().contains("timed out after 60s and was killed: before"), "{error}");
     let pids = std::fs::read_to_string(&file).unwrap();
     assert_eq!(pids.split_whitespace().count(), 3, "{pids}");
     for pid in pids.split_whitespace() {
@@ -94,7 +94,7 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
     until("daemon gone", || !left.lives()).await;
 }
 
-/// Otherwise its next word after an upgrade of this program would kill it.
+/// Otherwise the daemon would get SIGPIPE on its next write after an upgrade of Systole.
 #[test]
 fn a_daemon_keeps_its_pipe_when_this_program_ends() {
     let dir = tempfile::tempdir().unwrap();

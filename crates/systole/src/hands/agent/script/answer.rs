@@ -1,19 +1,18 @@
-//! What the output of `status` says.
-//! Not here: exit codes.
+//! Interprets the output of a script's `status` action.
 
 use super::Contract;
 
-/// By which a script says that it does not run, besides `not ... running`.
+/// Words that mean "stopped", besides `not ... running`.
 const STOPPED: [&str; 6] = ["stopped", "dead", "inactive", "down", "unused", "not started"];
 
-/// Whether it runs; `None` when there is no word on that. `not`, a blank and later `running` on one line: stopped. Else
-/// `running` or `OK` anywhere: running.
+/// Returns whether the output means "running", or `None` if it is inconclusive. A line with `not`, a blank and later
+/// `running` means stopped. Otherwise `running` or `OK` anywhere means running.
 pub fn runs(text: &str, contract: Contract) -> Option<bool> {
     let denied = text.lines().any(says_not_running);
     let affirms = |text: &str| ["running", "Running", "OK"].iter().any(|word| text.contains(word));
     let affirmed = match contract {
         Contract::ResourceD | Contract::Replica => !denied && affirms(text),
-        // Where systemctl answers for the script, lines of its log follow, and those may say anything.
+        // Output from systemctl includes journal lines, which may contain anything.
         Contract::Lsb => text.lines().any(|line| affirms(line) && !says_not_running(line)),
     };
     let stopped = || {
@@ -23,26 +22,26 @@ pub fn runs(text: &str, contract: Contract) -> Option<bool> {
     if affirmed { Some(true) } else { (denied || stopped()).then_some(false) }
 }
 
-/// systemd answers for the script, and knows no more than that it was started: the unit was made up of the script, or has no
-/// process.
+/// Whether the output is from systemctl and shows only that the unit was started, because the unit is generated from
+/// the script or has no process.
 pub fn is_empty(text: &str) -> bool {
     let generated = of_systemd(text, "Loaded: ").is_some_and(|loaded| loaded.contains("/init.d/"));
     generated || of_systemd(text, "Active: ").is_some_and(|state| state.starts_with("active (exited)"))
 }
 
-/// systemd answers for the script that it goes up or down.
+/// Returns `activating` or `deactivating` if the output is from systemctl and shows that state.
 pub fn on_its_way(text: &str) -> Option<&str> {
     let word = of_systemd(text, "Active: ")?.split_whitespace().next()?;
     ["activating", "deactivating"].contains(&word).then_some(word)
 }
 
-/// What `systemctl status` says behind these words.
+/// Returns the value of a field in the output of `systemctl status`.
 fn of_systemd<'a>(text: &'a str, words: &str) -> Option<&'a str> {
     let line = |words: &str| text.lines().find_map(|line| line.trim_start().strip_prefix(words));
     line("Loaded: loaded (").and_then(|_| line(words))
 }
 
-/// Any case of `not`; of `running` only the first letter may be large.
+/// Matches `not` in any case, followed by `running` or `Running`.
 fn says_not_running(line: &str) -> bool {
     let lower = line.to_ascii_lowercase();
     let after_not = lower.match_indices("not").map(|(at, not)| at + not.len());

@@ -1,4 +1,4 @@
-//! Scripts as real sites have them: deaf ones, harmful ones, slow ones.
+//! Tests with scripts as found on real sites: without `status`, with side effects, or slow.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::agent::Limits;
 use crate::hands::executor::Surroundings;
@@ -20,7 +20,7 @@ fn short_limits() -> Surroundings {
     with_limits(Limits { start: MS(2000), stop: MS(2000), monitor: MS(500) })
 }
 
-/// A script that writes down by what word it was called, and goes on with `rest`.
+/// Writes a script that logs its action and then runs `rest`.
 fn script(stage: &Stage, name: &str, rest: &str) -> std::path::PathBuf {
     let path = stage.path(name);
     write_script(&path, &format!("#!/bin/sh\necho \"$1\" >> {}\n{rest}\n", stage.path("calls").display()));
@@ -51,7 +51,7 @@ fn a_script_that_ends_well_whatever_it_is_asked_is_started_and_stopped() {
     });
 }
 
-/// `killer shop`, where killer ends shop by whatever word it is called.
+/// Returns the group `killer shop`, in which every action of killer stops shop.
 fn killer_and_shop(stage: &Stage, killer: std::path::PathBuf) -> Vec<Resource> {
     let mut all = vec![
         resource("killer", ResourceKind::ResourceD { path: killer }),
@@ -66,7 +66,7 @@ fn killer_and_shop(stage: &Stage, killer: std::path::PathBuf) -> Vec<Resource> {
 #[test]
 fn a_script_that_does_its_work_when_it_is_asked_is_not_asked_while_others_run() {
     in_private_network(|| async {
-        // By its text the one may know the question, the other surely does not.
+        // Judging by their source, one script may implement `status` and the other cannot.
         let stage = Stage::new();
         let shop = stage.path("shop.on").display().to_string();
         let kill = format!("rm -f {shop}; exit 0");
@@ -75,7 +75,7 @@ fn a_script_that_does_its_work_when_it_is_asked_is_not_asked_while_others_run() 
         for killer in [script(&stage, "killer", &kill), deaf] {
             let mut bench = Bench::new(vec![killer_and_shop(&stage, killer)], &usual());
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-            bench.note("killer: its status does not say whether it runs; it is not watched").await;
+            bench.note("killer: status reports neither running nor stopped; it is not monitored").await;
             let before = calls(&stage);
             for _ in 0..5 {
                 let _ = std::fs::remove_file(stage.path("asked"));
@@ -103,11 +103,11 @@ fn a_script_that_says_nothing_but_running_is_watched() {
         let asked = calls(&stage).len();
         until("it is asked on", || calls(&stage).len() > asked + 3).await;
         std::fs::remove_file(stage.path("quiet.on")).unwrap();
-        bench.note("Failed quiet: its status does not say whether it runs").await;
+        bench.note("Failed quiet: status reports neither running nor stopped").await;
     });
 }
 
-/// `lsb:mariadb`, whose question systemctl answers.
+/// Imitates `lsb:mariadb`, whose `status` is redirected to systemctl.
 #[test]
 fn what_is_on_its_way_is_waited_for_and_not_for_ever() {
     in_private_network(|| async {
@@ -125,12 +125,12 @@ fn what_is_on_its_way_is_waited_for_and_not_for_ever() {
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         std::fs::write(stage.path("slow"), "").unwrap();
         let asked = calls(&stage).len();
-        bench.note("Failed slow: it is deactivating for 0 s, and nobody here has asked for that").await;
+        bench.note("Failed slow: the service has been deactivating for 0 s, which Systole did not request").await;
         assert!(calls(&stage).len() > asked + 3, "it was not waited for");
     });
 }
 
-/// Heartbeat's own `Filesystem`, where somebody has removed a tool that it wants.
+/// Imitates Heartbeat's `Filesystem` script after a tool that it needs has been removed.
 #[test]
 fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
     in_private_network(|| async {
@@ -186,7 +186,7 @@ fn a_limit_that_ends_something_names_the_word_that_changes_it() {
         until("it hangs", || hangs.exists()).await;
         skip_time(LONG).await;
         let (_, Outcome::Failed { why }) = bench.next_done().await else { panic!("it started") };
-        assert!(why.ends_with("if it needs longer, write below its line in haresources: #@ db: start=120s"), "{why}");
+        assert!(why.ends_with("to raise the timeout, add below the group in haresources: #@ db: start=120s"), "{why}");
     });
 }
 
@@ -214,6 +214,6 @@ fn what_somebody_else_has_started_meanwhile_is_taken_as_it_is() {
         let mut bench = Bench::new(vec![vec![stage.agent("web", &taken)]], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert!(stage.is_on("web"));
-        bench.note("Address already in use; but it runs, and is taken as it is").await;
+        bench.note("Address already in use; ignored because the service is running").await;
     });
 }

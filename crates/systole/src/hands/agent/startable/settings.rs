@@ -1,18 +1,17 @@
-//! Programs that say whether they could run by their settings, and change nothing for it.
-//! Not here: when they are asked.
+//! The configuration tests of well-known servers, such as `nginx -t`.
 
 use crate::hands::agent::process::Call;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How one of them is asked.
+/// The command line of one configuration test.
 struct Own {
     program: &'static str,
-    /// With these words it only looks.
+    /// The arguments that select the test.
     words: &'static [&'static str],
-    /// Whether the words with which it is started follow them; a wrapper takes none.
+    /// Whether to append the service's start arguments. Wrapper scripts take none.
     more: bool,
-    /// What follows where nobody knows how it is started.
+    /// The arguments to append if the start arguments are unknown.
     usual: &'static [&'static str],
 }
 
@@ -30,16 +29,17 @@ fn own(name: &str) -> Option<&'static Own> {
     ALL.iter().find(|own| own.program == name)
 }
 
-/// That of a program that is started so; `arguments`: without its name.
+/// Returns the test for a service that is started as `program arguments`.
 pub fn question(program: &Path, arguments: &[String], deadline: Duration) -> Option<Call> {
     let own = own(program.file_name()?.to_str()?)?;
-    let more = arguments.iter().filter(|_| own.more).map(String::as_str);
+    let arguments = if own.more { arguments } else { &[] };
+    let more = arguments.iter().map(String::as_str);
     Some(Call::plain(program.to_owned(), own.words.iter().copied().chain(more), deadline))
 }
 
-/// That of the program by which a script is called.
+/// Returns the test for the program after which a script is named.
 pub fn question_of_name(name: &str, deadline: Duration) -> Option<Call> {
-    // Apache wants the environment that its own wrapper makes.
+    // Apache needs the environment that apachectl sets up.
     let name = if matches!(name, "apache2" | "httpd") { "apachectl" } else { name };
     let own = own(name)?;
     let program = ["/usr/sbin", "/usr/bin", "/usr/local/sbin"].map(|dir| PathBuf::from(dir).join(name));

@@ -1,4 +1,4 @@
-//! What could be started, and what could not, without a start.
+//! Tests of the preflight check for scripts, disks and OCF agents.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -10,7 +10,7 @@ use systole_config::ResourceKind;
 
 async fn startable(word: &str, kind: ResourceKind, missing: &Missing) -> Result<(), String> {
     let agent = Agent::new(&resource(word, kind), "g", &Arc::new(environment()), &Bus::default()).unwrap();
-    agent.startable(missing).await
+    agent.startable(missing).await.map_err(|error| error.to_string())
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
         let lsb = |name: &str| ResourceKind::Lsb { path: stage.path(name) };
         let shop = stage.agent("shop", "");
         assert_eq!(startable("shop", shop.kind, &none).await, Ok(()));
-        assert!(startable("gone", lsb("gone"), &none).await.unwrap_err().ends_with("gone is not there"));
+        assert!(startable("gone", lsb("gone"), &none).await.unwrap_err().ends_with("gone does not exist"));
         std::fs::write(stage.path("plain"), "#!/bin/sh\n").unwrap();
         assert!(startable("plain", lsb("plain"), &none).await.unwrap_err().contains("chmod +x"));
 
@@ -58,8 +58,8 @@ fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
             |word: &'static str| startable(word, ResourceKind::ResourceD { path: stage.path("Filesystem") }, &none);
         assert_eq!(mounts("Filesystem::/dev/null::/nowhere-yet::ext4").await, Ok(()), "its agent makes the directory");
         let why = mounts("Filesystem::/dev/sd-none::/srv::ext4").await.unwrap_err();
-        assert_eq!(why, "the device /dev/sd-none is not there");
-        assert!(mounts("Filesystem::/dev/null::/etc/passwd::ext4").await.unwrap_err().contains("is no directory"));
+        assert_eq!(why, "the device /dev/sd-none does not exist");
+        assert!(mounts("Filesystem::/dev/null::/etc/passwd::ext4").await.unwrap_err().contains("is not a directory"));
 
         let place = "/usr/lib/ocf/resource.d/heartbeat";
         systole_lab::require_program(&format!("{place}/Dummy"));
@@ -89,10 +89,11 @@ fn a_script_needs_its_interpreter() {
     in_private_network(|| async {
         let stage = Stage::new();
         stage.agent("shop", "");
-        for (line, problem) in [("#! /bin/sh -e", ""), ("#!/bin/sh\r", "Windows line ends"), ("#!/no/sh", "\"/no/sh\"")]
+        for (line, problem) in
+            [("#! /bin/sh -e", ""), ("#!/bin/sh\r", "Windows line endings"), ("#!/no/sh", "\"/no/sh\"")]
         {
             std::fs::write(stage.path("shop"), format!("{line}\nexit 0\n")).unwrap();
-            let why = there(&stage.path("shop")).err().unwrap_or_default();
+            let why = there(&stage.path("shop")).err().map(|error| error.to_string()).unwrap_or_default();
             assert!(why.contains(problem) && why.is_empty() == problem.is_empty(), "{line:?}: {why}");
         }
     });

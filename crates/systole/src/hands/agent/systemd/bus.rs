@@ -1,5 +1,4 @@
-//! The way to systemd: the system bus.
-//! Not here: what is asked.
+//! The D-Bus connection to systemd.
 
 use std::future::poll_fn;
 use std::path::{Path, PathBuf};
@@ -14,14 +13,16 @@ use zbus::{Connection, Message, Proxy};
 
 const SERVICE: &str = "org.freedesktop.systemd1";
 const MANAGER: &str = "org.freedesktop.systemd1.Manager";
+/// The D-Bus interface that all unit types share.
 pub const UNIT: &str = "org.freedesktop.systemd1.Unit";
+/// The standard D-Bus interface for properties.
 pub const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
 /// The system bus, connected when first needed and again after it was lost.
 #[derive(Debug, Clone, Default)]
 pub struct Bus {
     connection: Arc<Mutex<Option<Connection>>>,
-    /// Of another systemd than that of this machine: the address of its bus, and its root.
+    /// The bus address and root directory of a separate systemd, for tests.
     other: Option<(String, PathBuf)>,
 }
 
@@ -33,7 +34,7 @@ impl Bus {
         Bus { other: Some((address, root)), ..Bus::default() }
     }
 
-    /// Where the files of its machine begin.
+    /// Returns the root directory of this systemd.
     pub fn root(&self) -> &Path {
         self.other.as_ref().map_or(Path::new("/"), |(_, root)| root)
     }
@@ -45,6 +46,7 @@ impl Bus {
         }
     }
 
+    /// Returns a proxy for systemd's manager, connecting if necessary.
     pub async fn manager(&self) -> zbus::Result<Proxy<'static>> {
         let mut connection = self.connection.lock().await;
         let live = match connection.as_ref().filter(|c| !c.is_closed()) {
@@ -60,8 +62,8 @@ impl Bus {
         proxy(&live, "/org/freedesktop/systemd1", MANAGER).await
     }
 
-    /// Keeps a unit loaded during `work`. systemd forgets an inactive unit that nobody refers to, and with it what its
-    /// conditions were. It then reads the files again for each question, while a takeover waits.
+    /// Keeps a unit loaded during `work`. systemd unloads an inactive, unreferenced unit and loses its condition
+    /// results. It would then reread the unit files for every query, which delays a failover.
     pub async fn keeping<T>(&self, name: &str, work: impl Future<Output = zbus::Result<T>>) -> zbus::Result<T> {
         let manager = self.manager().await?;
         let kept = manager.call::<_, _, ()>("RefUnit", &name).await.is_ok();
@@ -73,12 +75,13 @@ impl Bus {
     }
 }
 
+/// Returns a proxy for a systemd object, without a property cache.
 pub async fn proxy(connection: &Connection, path: &str, interface: &'static str) -> zbus::Result<Proxy<'static>> {
     let builder = zbus::proxy::Builder::new(connection).destination(SERVICE).path(path.to_owned());
     builder.interface(interface).cache_properties(CacheProperties::No).build().await
 }
 
-/// The next signal of any of these.
+/// Waits for the next signal on any of the streams.
 pub async fn next(signals: &mut [SignalStream<'_>]) -> zbus::Result<Message> {
     let gone = || zbus::Error::Failure("the connection to D-Bus was lost".to_owned());
     let any = poll_fn(|cx| {
@@ -88,8 +91,8 @@ pub async fn next(signals: &mut [SignalStream<'_>]) -> zbus::Result<Message> {
     any.await.ok_or_else(gone)
 }
 
-/// Waits for an answer while signals go on being taken, as the library reads no answer either when too many of them wait;
-/// gives those that came meanwhile.
+/// Awaits `call` and returns the signals that arrived meanwhile. They must be drained, because zbus stops reading
+/// replies when a signal queue is full.
 pub async fn beside<T>(
     signals: &mut [SignalStream<'_>],
     call: impl Future<Output = zbus::Result<T>>,
@@ -108,13 +111,24 @@ pub async fn beside<T>(
     }
 }
 
-pub async fn within<T>(limit: Duration, work: impl Future<Output = zbus::Result<T>>) -> Result<T, String> {
+/// A request to systemd that had no result.
+#[derive(Debug, thiserror::Error)]
+pub enum BusError {
+    #[error("D-Bus request to systemd failed: {0}")]
+    Request(zbus::Error),
+    #[error("timed out after {0:?} waiting for systemd")]
+    Timeout(Duration),
+}
+
+/// Runs `work` with a timeout.
+pub async fn within<T>(limit: Duration, work: impl Future<Output = zbus::Result<T>>) -> Result<T, BusError> {
     match tokio::time::timeout(limit, work).await {
-        Ok(result) => result.map_err(|error| format!("systemd does not answer over D-Bus: {error}")),
-        Err(_) => Err(format!("no result within {limit:?}")),
+        Ok(result) => result.map_err(BusError::Request),
+        Err(_) => Err(BusError::Timeout(limit)),
     }
 }
 
+/// Whether `error` is the D-Bus error whose name ends in `name`.
 pub fn is(error: &zbus::Error, name: &str) -> bool {
     matches!(error, zbus::Error::MethodError(full, ..) if full.as_str().ends_with(name))
 }

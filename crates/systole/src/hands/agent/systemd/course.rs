@@ -1,5 +1,4 @@
-//! What was seen of a unit and its parts since their watching began, and which of it is a failure.
-//! Not here: how it is seen (whole.rs), waiting for the next change (watch.rs).
+//! Tracks the state changes of a monitored unit and its workers, and decides which of them are failures.
 
 use super::Unit;
 use super::seen::{Doing, Seen};
@@ -10,30 +9,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long systemd may wait before it starts a unit again by itself.
+/// The longest tolerated delay before an automatic restart by systemd.
 const PAUSE: Duration = Duration::from_secs(60);
 
+/// The state of a unit and its workers since monitoring began.
 #[derive(Debug)]
 pub struct Course {
-    /// How long a unit may take for an end that nobody has asked for.
+    /// How long a unit may stay in `deactivating` without a stop job.
     patience: Duration,
     /// Units that have run.
     ran: BTreeSet<String>,
-    /// Those on their way: in which state, and since when.
+    /// The units in transition, each with its state and the time at which it entered it.
     moving: BTreeMap<String, (String, Instant)>,
-    /// How often systemd had started each of them again by itself.
+    /// The last seen `NRestarts` of each unit.
     restarts: BTreeMap<String, u32>,
-    /// When the next one will have been on its way for too long.
+    /// The time at which the next transition times out.
     pub due: Option<Instant>,
 }
 
 impl Course {
+    /// Starts an empty history, with the timeout for unrequested deactivation.
     pub fn new(patience: Duration) -> Course {
         let (ran, moving, restarts) = Default::default();
         Course { patience, ran, moving, restarts, due: None }
     }
 
-    /// What people should know of it.
+    /// Returns the state to show in `status`, if it is unusual.
     pub fn told(&self, whole: &Whole) -> Option<What> {
         if let Some((state, _)) = self.moving.values().next() {
             return Some(What::OnItsWay(state.clone()));
@@ -44,7 +45,7 @@ impl Course {
         }
     }
 
-    /// Since when it is in its state, and how long it may be; for ever, where systemd ends it by the settings of the unit.
+    /// Returns when the unit entered its state, and the timeout for it. There is none if systemd enforces its own.
     fn limit(&mut self, unit: &Seen) -> (Instant, Option<Duration>) {
         let (state, since) =
             self.moving.entry(unit.name.clone()).or_insert_with(|| (unit.state.clone(), Instant::now()));
@@ -54,7 +55,7 @@ impl Course {
         let limit = match state.as_str() {
             _ if unit.pauses() => Some(PAUSE),
             "deactivating" if !unit.asked => Some(self.patience),
-            // A data base that mends itself after a crash needs its time.
+            // Be generous: a database may be in crash recovery.
             _ => unit.endless.then_some(Limits::default().start),
         };
         (*since, limit)
@@ -62,7 +63,8 @@ impl Course {
 }
 
 impl Unit {
-    /// A sentence, if it has failed. A part that did not run when the watching began may be one that never runs here.
+    /// Returns the reason if the unit has failed. A worker that was never seen running is ignored, because it may not
+    /// be meant to run on this node.
     pub fn failure(&self, whole: &Whole, course: &mut Course) -> Option<String> {
         course.due = None;
         if let Some(why) = whole.units().find_map(|unit| self.failure_of(unit, whole, course)) {
@@ -70,7 +72,7 @@ impl Unit {
         }
         let nobody_works = whole.unit.doing == Doing::Stays && whole.state() == State::Stopped;
         let by_hand = whole.units().any(|unit| unit.asked);
-        whole.dead().filter(|_| nobody_works && !by_hand).map(|part| part.end(&part.name))
+        if nobody_works && !by_hand { whole.dead().map(|part| part.end(&part.name)) } else { None }
     }
 
     fn failure_of(&self, unit: &Seen, whole: &Whole, course: &mut Course) -> Option<String> {
@@ -82,7 +84,7 @@ impl Unit {
         if !own && !ran && !works {
             return None;
         }
-        // A start by hand begins to count anew.
+        // A manual start resets the counter.
         let more = unit.restarts.checked_sub(before).unwrap_or(unit.restarts);
         if let Some(why) = self.restarted(name, more) {
             return Some(why);
@@ -96,7 +98,7 @@ impl Unit {
         course.moving.remove(&unit.name);
         match unit.doing {
             Doing::Stays if ran && whole.parts.is_empty() => {
-                Some(format!("{name} has no process any more (see: systemctl status {name})"))
+                Some(format!("{name} has no processes left (see: systemctl status {name})"))
             }
             Doing::Rests if !unit.asked && (ran || !unit.once) => Some(unit.end(name)),
             _ => None,
@@ -113,24 +115,25 @@ impl Unit {
         }
         let (state, seconds) = (&unit.state, limit.as_secs());
         if unit.pauses() {
-            return Some(format!("{name} has ended, and for {seconds} s nothing has come of its restart {see}"));
+            return Some(format!("{name} exited, and systemd has not restarted it within {seconds} s {see}"));
         }
         self.hung.lock().insert(unit.name.clone());
-        Some(format!("{name} is {state} for {seconds} s, and nobody here has asked for that {see}"))
+        Some(format!("{name} has been {state} for {seconds} s, which Systole did not request {see}"))
     }
 
-    /// systemd has started it again by itself this many more times. Gives a sentence when that is a failure.
+    /// Records `times` more automatic restarts. Returns the reason for a failure if they exceed the limit.
     fn restarted(&self, name: &str, times: u32) -> Option<String> {
         let now = std::time::Instant::now();
         let mut restarts = self.restarts.lock();
-        // One more than are allowed says it all.
+        // There is no need to count further than one above the limit.
         let too_many = self.retries.count.saturating_add(1);
         (0..times.min(too_many)).for_each(|_| restarts.add(now));
         let count = restarts.count(now, self.retries.within).min(too_many as usize);
         (times > 0 && count >= too_many as usize).then(|| {
             let minutes = self.retries.within.as_secs().div_ceil(60);
             format!(
-                "{name} ends again and again: systemd started it {count} times within {minutes} min (see: systemctl status {name})"
+                "{name} keeps exiting: systemd restarted it {count} times within {minutes} min (see: systemctl \
+                 status {name})"
             )
         })
     }

@@ -1,15 +1,13 @@
-//! One job of systemd, from its order to its result. systemd itself ends a job whose unit takes too long, by the settings
-//! of that unit; so here nothing is waited for but the end of the job.
-//! Not here: what is ordered.
+//! Queues a systemd job and waits for its result. systemd enforces the unit's own timeouts.
 
 use super::bus::{UNIT, beside, is, next, proxy};
 use std::time::Duration;
 use tokio::time::timeout;
 use zbus::{Message, OwnedObjectPath, Proxy};
 
-/// The signal of its end can be lost, as around `systemctl daemon-reexec`. So the job is also looked for at this interval.
+/// The interval for polling the job, because `JobRemoved` can be lost during `systemctl daemon-reexec`.
 const LOOK: Duration = Duration::from_secs(2);
-/// While systemd executes itself anew it answers nobody; this many looks in a row may fail.
+/// How many consecutive polls may fail. systemd does not respond while it re-executes.
 const LOOKS: u32 = 15;
 
 /// Queues a job and waits for its result.
@@ -17,7 +15,7 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
     let mut removed = [manager.receive_signal("JobRemoved").await?];
     let order = async {
         match manager.call::<_, _, OwnedObjectPath>(method, &(unit, mode)).await {
-            // What is not loaded does not run.
+            // A unit that is not loaded is not running.
             Err(error) if method == "StopUnit" && is(&error, "NoSuchUnit") => Ok(None),
             job => job.map(Some),
         }
@@ -35,13 +33,13 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
             seen.push(signal?);
             continue;
         }
-        let silent = || Err(zbus::Error::Failure("it is silent".to_owned()));
+        let silent = || Err(zbus::Error::Failure("no response".to_owned()));
         let look = async { timeout(LOOK, is_there(manager, &job)).await.unwrap_or_else(|_| silent()) };
         let there;
         (there, seen) = beside(&mut removed, look).await;
         match there {
             Ok(true) => failed = 0,
-            // Its end may be among what came meanwhile.
+            // Signals that arrived meanwhile may still hold the result.
             Ok(false) if seen.is_empty() => return outcome(manager, unit, method == "StopUnit").await,
             Ok(false) => {}
             Err(error) if failed == LOOKS => return Err(error),
@@ -64,7 +62,7 @@ async fn is_there(manager: &Proxy<'_>, job: &OwnedObjectPath) -> zbus::Result<bo
     }
 }
 
-/// How a job has ended whose end was not told: by what became of its unit.
+/// Infers a job's result from the state of its unit, after its signal was lost.
 async fn outcome(manager: &Proxy<'_>, unit: &str, stopped: bool) -> zbus::Result<String> {
     let path: OwnedObjectPath = manager.call("LoadUnit", &unit).await?;
     let state: String = proxy(manager.connection(), path.as_str(), UNIT).await?.get_property("ActiveState").await?;

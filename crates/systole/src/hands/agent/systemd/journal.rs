@@ -1,5 +1,4 @@
-//! The last journal lines of a unit whose start has failed. D-Bus tells only that it did.
-//! Not here: the start (start.rs).
+//! Quotes the last journal lines of a unit that failed to start, because D-Bus does not give the cause.
 
 use crate::hands::agent::process::{Call, Turn};
 use crate::text::clean;
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 /// The failover waits for each call of journalctl, at most this long.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Apache follows the two lines of its error with two that say nothing.
+/// The number of lines to quote. Apache prints two generic lines after the two lines of its error.
 const LINES: usize = 4;
 const CHARS: usize = 360;
 
@@ -25,9 +24,10 @@ struct Entry {
 pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     let program =
         ["usr/bin/journalctl", "bin/journalctl"].map(|path| root.join(path)).into_iter().find(|path| path.exists());
-    let Some(program) = program.filter(|_| root.join("run/systemd/journal/socket").exists()) else {
+    let Some(program) = program else { return String::new() };
+    if !root.join("run/systemd/journal/socket").exists() {
         return String::new();
-    };
+    }
     let turn = Turn::default();
     // The last lines of the service may still wait in journald's socket.
     let _ = Call::plain(program.clone(), ["--sync"], TIMEOUT).run(&turn).await;

@@ -1,16 +1,15 @@
-//! The processes of a control group, its own and those further down, as the kernel tells of them.
-//! Not here: whose group it is.
+//! Detects whether a control group, including its descendants, has processes.
 
 use crate::hands::agent::readiness;
 use rustix::fs::inotify;
 use std::path::{Path, PathBuf};
 
-/// Where control groups are found: version 2 alone, or beside version 1.
+/// The mount points of cgroup v2, in the unified and the hybrid layout.
 const TOPS: [&str; 2] = ["sys/fs/cgroup", "sys/fs/cgroup/unified"];
-/// Where there is version 1 alone, those of systemd; there the kernel tells of no end.
+/// systemd's hierarchy under cgroup v1, which has no event for an empty group.
 const OLD: &str = "sys/fs/cgroup/systemd";
 
-/// Is there any?
+/// Whether the control group has any process.
 pub fn any(root: &Path, group: &str) -> bool {
     match events(root, group) {
         Some(file) => std::fs::read_to_string(file).is_ok_and(|text| text.lines().any(|line| line == "populated 1")),
@@ -21,7 +20,7 @@ pub fn any(root: &Path, group: &str) -> bool {
     }
 }
 
-/// Waits until one of these groups may have none any more; for ever where the kernel does not tell.
+/// Waits until one of the groups may have become empty. Under cgroup v1 that is not noticed.
 pub async fn none(root: &Path, groups: &[&str]) {
     if groups.is_empty() {
         return std::future::pending().await;
@@ -35,7 +34,7 @@ pub async fn none(root: &Path, groups: &[&str]) {
         readiness::register(watch)
     };
     let watch = watch();
-    // It may have come before the watch was there.
+    // A group may have emptied before the watch was added.
     if groups.iter().any(|group| !any(root, group)) {
         return;
     }

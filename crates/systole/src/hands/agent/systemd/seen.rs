@@ -1,70 +1,70 @@
-//! One unit at one moment, as systemd and the kernel show it.
-//! Not here: which other units count for it (whole.rs), what follows from a change (watch.rs).
+//! A snapshot of one unit's state, from systemd and the kernel.
 
 use super::bus::{Bus, PROPERTIES, UNIT, proxy};
 use super::processes;
 use std::collections::{BTreeSet, HashMap};
 use zbus::{OwnedObjectPath, OwnedVariant};
 
-/// The units that its start starts.
+/// The properties that list the units which a unit pulls in.
 const STARTS: &[&str] = &["Requires", "BindsTo", "Wants", "Upholds"];
-/// The units whose start starts it.
+/// The properties that list the units which pull a unit in.
 const STARTED_BY: &[&str] = &["RequiredBy", "BoundBy", "WantedBy", "UpheldBy"];
-/// The units that stop with it: PartOf, BindsTo and Requires, seen from the other end.
+/// The properties that list the units which stop with a unit: the inverses of PartOf, BindsTo and Requires.
 const STOPS: &[&str] = &["ConsistsOf", "BoundBy", "RequiredBy"];
-/// What it starts when that is needed, and what starts it so: sockets, timers, paths.
+/// The properties for activation by sockets, timers and paths.
 const TRIGGERS: &[&str] = &["Triggers"];
 const TRIGGERED_BY: &[&str] = &["TriggeredBy"];
 
-/// What a unit does.
+/// The activity of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Doing {
-    /// It has a process, or systemd itself does its work: a socket listens, a timer waits.
+    /// The unit has a process, or is an active socket, timer or similar.
     Runs,
-    /// It has ended well, and is started when it is needed.
+    /// The unit exited cleanly and will be activated on demand.
     Waits,
-    /// Active without a process: others do its work, or nobody.
+    /// The unit is active without a process. Other units may do its work.
     Stays,
-    /// On its way up or down.
+    /// The unit is starting or stopping.
     Moves,
     Rests,
 }
 
-/// One unit.
+/// The state of one unit at one moment.
 #[derive(Debug)]
 pub struct Seen {
-    /// Its own name, by whatever name it was asked for.
+    /// The canonical name, even if the unit was queried by an alias.
     pub name: String,
     pub path: String,
     pub doing: Doing,
-    /// In a word of systemd: `active`, `deactivating`.
+    /// `ActiveState`, such as `active` or `deactivating`.
     pub state: String,
-    /// In a closer one: `auto-restart`.
+    /// `SubState`, such as `auto-restart`.
     pub sub: String,
-    /// How it has ended: `success`, `signal`.
+    /// The result of the last run, such as `success` or `signal`.
     pub result: String,
-    /// Somebody has asked systemd for what it does.
+    /// Whether the unit has a job, which means that its transition was requested.
     pub asked: bool,
-    /// It does its work once, and is done.
+    /// Whether the unit is a oneshot service without `RemainAfterExit=`.
     pub once: bool,
-    /// It stays active without a process: a target, or a service with `RemainAfterExit=`.
+    /// Whether the unit stays active without a process: a target, or a service with `RemainAfterExit=`.
     pub stays: bool,
-    /// How often systemd has restarted it by itself.
+    /// The number of automatic restarts.
     pub restarts: u32,
-    /// The control group by which alone its processes are known.
+    /// The control group, if it has processes that systemd does not track.
     pub group: Option<String>,
-    /// There is no such unit, or a condition kept it from being started.
+    /// Whether the unit does not exist, or was skipped because of a condition.
     pub left_out: bool,
-    /// It is started at each boot, by itself or with a target.
+    /// Whether the unit starts at boot, by itself or with a target.
     pub enabled: bool,
-    /// What will start it when it is needed.
+    /// The object path of the unit that will activate this one on demand.
     pub trigger: Option<String>,
-    /// systemd lets it be on its way for ever.
+    /// Whether the current transition has an infinite timeout.
     pub endless: bool,
     lists: HashMap<&'static str, Vec<String>>,
 }
 
 impl Seen {
+    /// Loads a unit and reads its state.
     pub async fn of(bus: &Bus, name: &str) -> zbus::Result<Seen> {
         let manager = bus.manager().await?;
         let path: OwnedObjectPath = manager.call("LoadUnit", &name).await?;
@@ -76,7 +76,7 @@ impl Seen {
         let (name, state, sub) = (text("Id"), text("ActiveState"), text("SubState"));
         let (load, file) = (text("LoadState"), text("UnitFileState"));
         let job: Option<(u32, OwnedObjectPath)> = take(&mut all, "Job");
-        // Without a time nobody has tried.
+        // A zero timestamp means that the conditions were never evaluated.
         let unmet = take(&mut all, "ConditionTimestamp").is_some_and(|at: u64| at > 0)
             && take(&mut all, "ConditionResult") == Some(false);
         let mut seen = Seen {
@@ -101,7 +101,7 @@ impl Seen {
         Ok(seen)
     }
 
-    /// What only units of its type have is asked for where it matters.
+    /// Reads the type-specific properties that matter in the current state.
     async fn look_closer(&mut self, bus: &Bus) -> zbus::Result<()> {
         let manager = bus.manager().await?;
         let own = proxy(manager.connection(), &self.path, interface(&self.name)).await?;
@@ -115,7 +115,7 @@ impl Seen {
             _ if active && self.sub != "exited" => Doing::Runs,
             _ if active => {
                 self.stays = true;
-                // A daemon that a script has started may be in it, and systemd says no word of that.
+                // The control group may hold a daemon that a script started, which systemd does not report.
                 let group = text("ControlGroup").await;
                 self.group = (!group.is_empty() && processes::any(bus.root(), &group)).then_some(group);
                 if self.group.is_some() { Doing::Runs } else { Doing::Stays }
@@ -140,7 +140,7 @@ impl Seen {
     async fn find_trigger(&self, bus: &Bus) -> zbus::Result<Option<String>> {
         for name in self.triggered_by() {
             let trigger = Box::pin(Seen::of(bus, name)).await?;
-            // A timer that has elapsed comes back no more.
+            // An elapsed timer does not fire again.
             if trigger.doing == Doing::Runs && trigger.sub != "elapsed" {
                 return Ok(Some(trigger.path));
             }
@@ -148,29 +148,29 @@ impl Seen {
         Ok(None)
     }
 
-    /// Also a reload, although it serves meanwhile.
+    /// Whether the unit is starting, stopping or reloading.
     pub fn is_on_its_way(&self) -> bool {
         self.doing == Doing::Moves || matches!(self.state.as_str(), "reloading" | "refreshing")
     }
 
-    /// How it has ended, in a sentence; `name`: by which people know it.
+    /// Describes how the unit exited, calling it `name`.
     pub fn end(&self, name: &str) -> String {
         let socket = self.triggered_by().find(|name| name.ends_with(".socket"));
         match (self.state.as_str(), self.result.as_str(), socket) {
             ("inactive", "success" | "", Some(socket)) => {
-                format!("{name} has ended, and {socket} does not listen (see: systemctl status {socket})")
+                format!("{name} exited, and {socket} is not listening (see: systemctl status {socket})")
             }
-            ("inactive", "success" | "", None) => format!("{name} was stopped, and not by this program"),
-            (_, result, _) => format!("{name} has ended: {result} (see: systemctl status {name})"),
+            ("inactive", "success" | "", None) => format!("{name} was stopped outside Systole"),
+            (_, result, _) => format!("{name} exited with result '{result}' (see: systemctl status {name})"),
         }
     }
 
-    /// By somebody else: that proves nothing against it.
+    /// Whether a signal or the OOM killer ended the unit, which need not be its own fault.
     pub fn was_killed(&self) -> bool {
         matches!(self.result.as_str(), "signal" | "oom-kill")
     }
 
-    /// systemd is about to start it again by itself.
+    /// Whether the unit is waiting for an automatic restart.
     pub fn pauses(&self) -> bool {
         self.sub.starts_with("auto-restart")
     }
@@ -179,29 +179,33 @@ impl Seen {
         lists.iter().filter_map(|list| self.lists.get(list)).flatten()
     }
 
+    /// Returns the units that this one pulls in.
     pub fn starts(&self) -> impl Iterator<Item = &String> {
         self.names(STARTS)
     }
 
+    /// Returns the units that stop with this one.
     pub fn stops(&self) -> impl Iterator<Item = &String> {
         self.names(STOPS)
     }
 
+    /// Returns the units that this one activates on demand.
     pub fn triggers(&self) -> impl Iterator<Item = &String> {
         self.names(TRIGGERS)
     }
 
+    /// Returns the sockets, timers and paths that activate this unit.
     pub fn triggered_by(&self) -> impl Iterator<Item = &String> {
         self.names(TRIGGERED_BY)
     }
 
-    /// Nobody but these starts it.
+    /// Whether only the `known` units pull this one in.
     pub fn is_only_for(&self, known: &BTreeSet<String>) -> bool {
         self.names(STARTED_BY).all(|by| known.contains(by))
     }
 }
 
-/// Where systemd keeps what only units of this type have.
+/// Returns the D-Bus interface with the type-specific properties of a unit.
 fn interface(name: &str) -> &'static str {
     match name.rsplit('.').next() {
         Some("socket") => "org.freedesktop.systemd1.Socket",

@@ -1,5 +1,4 @@
-//! Starting one unit, and finding out whether its work is done then.
-//! Not here: deadlines.
+//! Starts a unit and verifies that it or its workers are running.
 
 use super::bus::{Bus, UNIT, proxy};
 use super::job;
@@ -8,10 +7,10 @@ use super::whole::Whole;
 use crate::hands::agent::{Failure, State};
 use zbus::Proxy;
 
-/// A condition of a unit: its name, two switches, its value, and whether it holds (below zero: it does not).
+/// A unit condition as on D-Bus: name, trigger flag, negation flag, value, and result (negative if it failed).
 type Condition = (String, bool, bool, String, i32);
 
-/// Gives what was wrong, as the rest of a sentence.
+/// Starts the unit. The text of a failure continues the phrase "start of UNIT".
 pub async fn start(bus: &Bus, name: &str) -> zbus::Result<Option<Failure>> {
     bus.keeping(name, try_to_start(bus, name)).await
 }
@@ -29,17 +28,19 @@ async fn try_to_start(bus: &Bus, name: &str) -> zbus::Result<Option<Failure>> {
         return Ok(Some(Failure { why: format!("ended with {result:?} {see}"), killed: whole.unit.was_killed() }));
     }
     if let Some(condition) = unmet(bus, &whole.unit).await? {
-        return Ok(Some(format!("did nothing: {condition} is not met {see}").into()));
+        return Ok(Some(format!("was skipped: {condition} is not met {see}").into()));
     }
-    let dead = whole.dead().filter(|_| whole.unit.doing == Doing::Stays && whole.state() == State::Stopped);
+    if whole.unit.doing != Doing::Stays || whole.state() != State::Stopped {
+        return Ok(None);
+    }
     let failure = |part: &Seen| {
-        let why = format!("started nothing that runs: {}", part.end(&part.name));
+        let why = format!("left nothing running: {}", part.end(&part.name));
         Failure { why, killed: part.was_killed() }
     };
-    Ok(dead.map(failure))
+    Ok(whole.dead().map(failure))
 }
 
-/// What became of the start: those that do its work may need longer for theirs.
+/// Waits for worker units that are still starting, and returns the resulting state.
 async fn settled(bus: &Bus, name: &str) -> zbus::Result<Whole> {
     let (manager, whole) = (bus.manager().await?, Whole::of(bus, name).await?);
     let mut waited = false;
@@ -51,27 +52,26 @@ async fn settled(bus: &Bus, name: &str) -> zbus::Result<Whole> {
     if waited { Whole::of(bus, name).await } else { Ok(whole) }
 }
 
-/// A unit that failed a few times in a row may have to wait for minutes, also once it is mended.
+/// Resets the unit's start rate limit, which could block it for minutes after its fault is fixed.
 async fn forgive(manager: &Proxy<'_>, name: &str) {
     let _ = manager.call::<_, _, ()>("ResetFailedUnit", &name).await;
 }
 
-/// A socket that has failed, and that is to listen since the machine was started, gets its clients back. Not while the service
-/// runs: it has the port.
+/// Restarts the enabled but inactive sockets of a stopped service. A running service would hold their ports.
 async fn listen(bus: &Bus, unit: &Seen) -> zbus::Result<()> {
     let manager = bus.manager().await?;
     for name in unit.triggered_by().filter(|name| unit.doing == Doing::Rests && name.ends_with(".socket")) {
         let socket = Seen::of(bus, name).await?;
         if socket.doing == Doing::Rests && socket.enabled {
             forgive(&manager, name).await;
-            // Where that fails, the start of the service says more.
+            // If this fails, starting the service gives a better error.
             let _ = job::run(&manager, "StartUnit", name, "replace").await;
         }
     }
     Ok(())
 }
 
-/// For systemd a start that a condition forbids is done as well.
+/// Returns the condition that skipped the start, if any. systemd reports such a job as done.
 async fn unmet(bus: &Bus, unit: &Seen) -> zbus::Result<Option<String>> {
     if !(unit.left_out && unit.state == "inactive") {
         return Ok(None);
@@ -80,5 +80,5 @@ async fn unmet(bus: &Bus, unit: &Seen) -> zbus::Result<Option<String>> {
     let unit = proxy(manager.connection(), &unit.path, UNIT).await?;
     let all: Vec<Condition> = unit.get_property("Conditions").await?;
     let unmet = all.into_iter().find(|(.., holds)| *holds < 0);
-    Ok(unmet.map(|(name, _, negated, value, _)| format!("its {name}={}{value}", if negated { "!" } else { "" })))
+    Ok(unmet.map(|(name, _, negated, value, _)| format!("{name}={}{value}", if negated { "!" } else { "" })))
 }

@@ -1,9 +1,8 @@
-//! What can be told of a unit without starting it: that it is there and not masked, that its programs exist, and what they say of their
-//! settings. Not here: what other kinds of services have (agent/startable).
+//! The preflight check of a unit: it exists and is not masked, and its programs pass their configuration tests.
 
 use super::bus::{UNIT, proxy, within};
 use super::{Bus, Unit};
-use crate::hands::agent::startable::{ask, question, there};
+use crate::hands::agent::startable::{PreflightError, ask, question, there};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -11,28 +10,30 @@ use zbus::OwnedObjectPath;
 
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
-/// A program with its words, whether its failure matters, and how it ended last.
+/// An `ExecStart` entry as on D-Bus: program, arguments, whether failure is ignored, and data on its last run.
 type Line = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
-/// What systemd has read of a unit.
+/// The parts of a loaded unit file that the check needs.
 struct Written {
     load: String,
     fault: String,
-    /// The programs of its start, each with its words.
+    /// The `ExecStart` programs with their arguments.
     lines: Vec<(String, Vec<String>)>,
 }
 
 impl Unit {
+    /// Checks whether the unit could start.
+    ///
     /// # Errors
-    /// Why a start would fail.
-    pub async fn startable(&self, limit: Duration) -> Result<(), String> {
-        // Where systemd cannot be asked nothing is proved, and a start says so.
+    /// Returns the reason why a start would fail.
+    pub async fn startable(&self, limit: Duration) -> Result<(), PreflightError> {
+        // An unreachable systemd proves nothing about the unit. A start would report it.
         let Ok(written) = within(limit, read(&self.bus, &self.name)).await else { return Ok(()) };
-        let name = &self.name;
+        let unit = self.name.clone();
         match written.load.as_str() {
-            "masked" => return Err(format!("{name} is masked (systemctl unmask {name})")),
-            "not-found" => return Err(format!("there is no unit {name}")),
-            "bad-setting" | "error" => return Err(format!("the file of {name} has a fault: {}", written.fault)),
+            "masked" => return Err(PreflightError::UnitMasked { unit }),
+            "not-found" => return Err(PreflightError::NoUnit { unit }),
+            "bad-setting" | "error" => return Err(PreflightError::InvalidUnit { unit, load_error: written.fault }),
             _ => {}
         }
         for (program, words) in &written.lines {
@@ -64,7 +65,7 @@ async fn read(bus: &Bus, name: &str) -> zbus::Result<Written> {
     Ok(Written { load, fault, lines })
 }
 
-/// What `$NAME` stands for in its lines.
+/// Reads the variables from `Environment=` and `EnvironmentFile=`.
 async fn environment(root: &Path, unit: &zbus::Proxy<'_>) -> BTreeMap<String, String> {
     let pair = |line: &str| {
         let (name, value) = line.trim().split_once('=')?;
@@ -80,7 +81,7 @@ async fn environment(root: &Path, unit: &zbus::Proxy<'_>) -> BTreeMap<String, St
     known
 }
 
-/// A word as systemd passes it on: `$NAME` alone is as many words as its value has.
+/// Expands variables in an argument as systemd does: a bare `$NAME` is split at whitespace.
 fn meant(word: &str, known: &BTreeMap<String, String>) -> Vec<String> {
     if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
         return known.get(name).map(|value| value.split_whitespace().map(str::to_owned).collect()).unwrap_or_default();

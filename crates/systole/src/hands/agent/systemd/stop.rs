@@ -1,9 +1,8 @@
-//! Stopping one unit, also while systemd stops our own unit or the whole machine.
-//! Not here: deadlines, and what the result of the job means.
+//! Stops a unit, even while systemd is stopping Systole's own unit or shutting down.
 //!
-//! Our unit may be ordered after one that it runs: by an administrator, or because both are ordered with a third. systemd
-//! then begins no stop of that unit until the stop of ours is done; but ours is not done before that unit is stopped. The mode
-//! "ignore-dependencies" ends this wait, and with it what systemd does at other times: stopping those that belong to the unit.
+//! Systole's unit may be ordered after a managed unit, directly or through a third one. systemd then delays stopping
+//! that unit until Systole has stopped, while Systole waits for that unit: a deadlock. The job mode
+//! "ignore-dependencies" avoids it, but then dependent units must be stopped explicitly.
 
 use super::bus::{Bus, UNIT, proxy};
 use super::job;
@@ -13,11 +12,11 @@ use rustix::process::Signal;
 use std::collections::{BTreeSet, VecDeque};
 use zbus::{OwnedObjectPath, Proxy};
 
-/// Stops a unit and all that has to end with it, and waits for all of them: a server may need longer for its end than the
-/// unit that it belongs to. Gives the result of the job, or of the first that failed.
+/// Stops a unit and its dependents, and waits for all of them, because a worker may take longer than its parent unit.
+/// Returns `done`, or the result of the first job that failed.
 pub async fn stop(bus: &Bus, name: &str) -> zbus::Result<String> {
     let manager = bus.manager().await?;
-    // A process that belongs to no unit has none that could be stopped.
+    // This process may not belong to any unit.
     let own: Option<OwnedObjectPath> = manager.call("GetUnitByPID", &std::process::id()).await.ok();
     let down = goes_down(&manager, own.as_ref()).await?;
     let whole = Whole::of(bus, name).await?;
@@ -26,7 +25,7 @@ pub async fn stop(bus: &Bus, name: &str) -> zbus::Result<String> {
     let mode = if down {
         "ignore-dependencies"
     } else {
-        // Asked for the unit first, systemd stops the others with it in its own order; they are waited for.
+        // Stop the unit first, so that systemd orders its dependents. The later jobs only wait for them.
         others.rotate_right(1);
         "replace"
     };
@@ -40,7 +39,7 @@ pub async fn stop(bus: &Bus, name: &str) -> zbus::Result<String> {
     Ok(ended)
 }
 
-/// Sockets that listen because the unit was started; the next client would start it again.
+/// Returns the sockets that only this unit pulled in. Left listening, they would activate it again.
 async fn sockets(bus: &Bus, unit: &Seen) -> zbus::Result<Vec<String>> {
     let (known, mut found) = (BTreeSet::from([unit.name.clone()]), Vec::new());
     for name in unit.triggered_by().filter(|name| unit.starts().any(|started| started == *name)) {
@@ -52,7 +51,7 @@ async fn sockets(bus: &Bus, unit: &Seen) -> zbus::Result<Vec<String>> {
     Ok(found)
 }
 
-/// KILL for all that is left of these units.
+/// Sends SIGKILL to all processes of these units.
 pub async fn kill(bus: &Bus, units: &BTreeSet<String>) -> zbus::Result<()> {
     let manager = bus.manager().await?;
     for unit in units {
@@ -65,7 +64,7 @@ pub async fn kill(bus: &Bus, units: &BTreeSet<String>) -> zbus::Result<()> {
     Ok(())
 }
 
-/// Is our own unit, or the machine, on its way down?
+/// Whether Systole's own unit is stopping or the system is shutting down.
 async fn goes_down(manager: &Proxy<'_>, own: Option<&OwnedObjectPath>) -> zbus::Result<bool> {
     if manager.get_property::<String>("SystemState").await? == "stopping" {
         return Ok(true);
@@ -80,15 +79,15 @@ async fn goes_down(manager: &Proxy<'_>, own: Option<&OwnedObjectPath>) -> zbus::
         return Ok(false);
     }
     let waiting = proxy(manager.connection(), path.as_str(), "org.freedesktop.systemd1.Job").await?;
-    // A job that is over by now is no reason either.
+    // Ignore a job that has finished meanwhile.
     let kind: String = waiting.get_property("JobType").await.unwrap_or_default();
     Ok(kind == "stop" || kind == "restart")
 }
 
-/// The unit, last, after every active one that does its work or whose stop follows from its own; never our own unit.
+/// Lists the active workers and dependents, followed by the unit itself. Never includes Systole's own unit.
 async fn with_dependents(bus: &Bus, whole: Whole, own: Option<&OwnedObjectPath>) -> zbus::Result<Vec<String>> {
     let Whole { unit, parts } = whole;
-    // Each is looked at once, so circles end.
+    // Visit each unit once, because dependencies can be cyclic.
     let mut seen: BTreeSet<String> = own.map(|path| path.to_string()).into_iter().chain([unit.path.clone()]).collect();
     let mut open = followers(bus, &unit).await?;
     open.extend(parts.into_iter().filter(|part| part.own).map(|part| part.unit.name));
@@ -107,11 +106,15 @@ async fn with_dependents(bus: &Bus, whole: Whole, own: Option<&OwnedObjectPath>)
     Ok(found)
 }
 
-/// The units that must stop with this one. What a socket alone has started would serve its clients on.
+/// Returns the units that must stop with this one. That includes services activated only by this socket, which would
+/// otherwise keep serving.
 async fn followers(bus: &Bus, unit: &Seen) -> zbus::Result<VecDeque<String>> {
     let mut found: VecDeque<String> = unit.stops().cloned().collect();
+    if !unit.name.ends_with(".socket") {
+        return Ok(found);
+    }
     let known = BTreeSet::from([unit.name.clone()]);
-    for name in unit.triggers().filter(|_| unit.name.ends_with(".socket")) {
+    for name in unit.triggers() {
         if Seen::of(bus, name).await?.is_only_for(&known) {
             found.push_back(name.clone());
         }

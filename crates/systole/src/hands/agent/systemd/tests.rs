@@ -1,4 +1,4 @@
-//! With a real systemd in private namespaces; its bus is reached through /proc.
+//! Tests with a real systemd in private namespaces, whose bus is reached through /proc.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{LONG, skip_time, until};
@@ -30,11 +30,11 @@ const UNITS: [(&str, &str); 5] = [
     ),
 ];
 
-/// Where the driver below is seen by units.
+/// The path at which units can run this test executable.
 const DRIVER: &str = "/usr/local/bin/driver";
 
-/// `ours` is ordered as our unit is. `managed` is as Debian's postgresql.service: empty, its servers are PartOf it.
-/// The driver takes the place of a hands that stops what runs here because its own unit is being stopped.
+/// `ours` is ordered like Systole's unit. `managed` is empty with PartOf servers, like Debian's postgresql.service. The
+/// test executable plays a hands process that stops its services because its own unit is stopping.
 const HANDING_OVER: [(&str, &str); 5] = [
     ("all.target", "[Unit]\nDefaultDependencies=no\nBefore=ours.service managed.service\n"),
     (
@@ -133,7 +133,7 @@ async fn units_start_stop_and_fail_as_systemd_says() {
         until_state(&hung, |state| matches!(state, State::Halfway(_))).await;
         skip_time(LONG).await;
     });
-    assert_eq!(ended.unwrap_err().why, "start of hung.service failed: no result within 60s");
+    assert_eq!(ended.unwrap_err().why, "start of hung.service failed: timed out after 60s waiting for systemd");
     assert!(matches!(status("hung").await, State::Halfway(_)), "it is still on its way");
     assert_eq!(stop("hung").await, Ok(()));
     assert_eq!(status("hung").await, State::Stopped);
@@ -148,10 +148,7 @@ async fn units_start_stop_and_fail_as_systemd_says() {
 async fn a_machine_without_systemd_says_so() {
     let unit = Unit::new("plain", Bus::below("/nonexistent".into()));
     let failure = unit.act(Action::Start, &Limits::default()).await.unwrap_err();
-    assert!(
-        failure.why.starts_with("start of plain.service failed: systemd does not answer over D-Bus: "),
-        "{failure}"
-    );
+    assert!(failure.why.starts_with("start of plain.service failed: D-Bus request to systemd failed: "), "{failure}");
     assert!(matches!(unit.status(&Limits::default()).await, State::Unknown(_)));
 }
 
@@ -173,7 +170,7 @@ async fn what_runs_here_is_stopped_while_our_own_unit_is_being_stopped() {
     let bus = bus(&systemd);
     let unit = |name: &str| Unit::new(name, bus.clone());
     let ours = ["all.target", "managed", "server", "client", "ours"];
-    // Alone, as `systemctl stop` of ours; with managed in one transaction, as at shutdown; of server only, as ever.
+    // Three cases: `systemctl stop` of our unit, one transaction with `managed` as at shutdown, and an ordinary stop.
     for stopped in ["ours", "all.target", "server"] {
         for name in ours {
             unit(name).act(Action::Start, &limits).await.unwrap();
@@ -228,9 +225,9 @@ async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
     for (words, wanted) in [
         (
             ["systemctl", "kill", "-sKILL", "plain"],
-            "plain.service has ended: signal (see: systemctl status plain.service)",
+            "plain.service exited with result 'signal' (see: systemctl status plain.service)",
         ),
-        (["systemctl", "stop", "--", "plain"], "plain.service was stopped, and not by this program"),
+        (["systemctl", "stop", "--", "plain"], "plain.service was stopped outside Systole"),
     ] {
         unit.act(Action::Start, &limits).await.unwrap();
         let watch = watch(&unit).await;
@@ -259,7 +256,10 @@ async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_a
     hanging.act(Action::Start, &limits).await.unwrap();
     let watched = watch(&hanging).await;
     std::fs::write(systemd.path("/run/hang"), "").unwrap();
-    assert_eq!(end_of(watched).await, "hangs.service has ended: watchdog (see: systemctl status hangs.service)");
+    assert_eq!(
+        end_of(watched).await,
+        "hangs.service exited with result 'watchdog' (see: systemctl status hangs.service)"
+    );
 
     let returning = unit("returns");
     returning.act(Action::Start, &limits).await.unwrap();
@@ -267,7 +267,7 @@ async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_a
     kill_and_await_restart(&systemd, &returning).await;
     // A watch that had taken the kill for the end would give that as its reason.
     assert!(systemd.run(&["systemctl", "stop", "returns"]).status.success());
-    assert_eq!(end_of(watched).await, "returns.service was stopped, and not by this program");
+    assert_eq!(end_of(watched).await, "returns.service was stopped outside Systole");
 }
 
 fn main_pid(systemd: &Throwaway, unit: &str) -> String {
@@ -283,10 +283,10 @@ async fn a_start_that_a_condition_forbids_is_none() {
     let systemd = boot(&[("shop.service", unit), ("once.service", once)]);
     let shop = Unit::new("shop", bus(&systemd));
     let why = shop.act(Action::Start, &Limits::default()).await.unwrap_err().why;
-    let wanted = "start of shop.service did nothing: its ConditionPathExists=/etc/shop.conf is not met \
+    let wanted = "start of shop.service was skipped: ConditionPathExists=/etc/shop.conf is not met \
                   (see: systemctl status shop.service)";
     assert_eq!(why, wanted);
-    // One that has done its work is inactive too.
+    // A completed oneshot unit is inactive too, but has not failed.
     Unit::new("once", shop.bus.clone()).act(Action::Start, &Limits::default()).await.unwrap();
     std::fs::write(systemd.path("/etc/shop.conf"), "").unwrap();
     shop.act(Action::Start, &Limits::default()).await.unwrap();
@@ -303,7 +303,7 @@ async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
     loops.allow(Retries { count: 2, within: Duration::from_secs(600) });
     let loops = Arc::new(loops);
     loops.act(Action::Start, &Limits::default()).await.unwrap();
-    // Once it was too often, the next time is as well.
+    // Once the limit is exceeded, the next restart is a failure too.
     for kills in [3, 1] {
         let watched = watch(&loops).await;
         for _ in 0..kills {
@@ -311,10 +311,7 @@ async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
             kill_and_await_restart(&systemd, &loops).await;
         }
         let why = end_of(watched).await;
-        assert!(
-            why.starts_with("loops.service ends again and again: systemd started it 3 times within 10 min"),
-            "{why}"
-        );
+        assert!(why.starts_with("loops.service keeps exiting: systemd restarted it 3 times within 10 min"), "{why}");
     }
 }
 

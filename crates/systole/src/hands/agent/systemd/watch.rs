@@ -1,5 +1,4 @@
-//! Waiting until a unit that ran does not run any more, by the signals of systemd and of the kernel.
-//! Not here: which change is a failure (course.rs), what follows.
+//! Monitors a running unit through D-Bus signals and cgroup events. See course.rs for what counts as a failure.
 
 use super::Unit;
 use super::bus::{PROPERTIES, beside, next, proxy};
@@ -12,19 +11,19 @@ use std::time::Duration;
 use systole_sys::wait::wall_ms;
 use tokio::time::{Instant, sleep_until};
 
-/// A lost signal is made up for within this time.
+/// The polling interval, in case a signal is lost.
 const LOOK_AGAIN: Duration = Duration::from_secs(10);
-/// systemd itself may be restarted, and its bus with it.
+/// The delay before reconnecting, because systemd or D-Bus may be restarted.
 const REOPEN: Duration = Duration::from_secs(1);
 /// systemd reports the start of a simple service as done before it has read its configuration. An end this early is a failed start.
 const EARLY_END_MS: u64 = 5000;
 
-/// The callback that is told the unit's state.
+/// A callback that receives the unit's state.
 pub type Tell<'a> = &'a (dyn Fn(Option<What>) + Sync);
 
 impl Unit {
-    /// Gives a sentence when it has ended and nobody is starting it again. A unit that runs once and is done never does.
-    /// `patience`: how long it may take for an end that nobody has asked for.
+    /// Waits until the unit fails and is not being restarted, and returns the reason. A completed oneshot unit never
+    /// fails. `patience` limits the time in `deactivating` without a stop job.
     pub async fn ended(&self, patience: Duration, tell: Tell<'_>) -> String {
         loop {
             if let Ok(why) = self.watch(patience, tell).await {
@@ -51,7 +50,7 @@ impl Unit {
                 let (followed, _) = beside(&mut signals, follow).await;
                 signals.push(followed?);
             }
-            // What has changed before its signals came is seen by another look.
+            // Query again to catch changes from before the subscription.
             if !new.is_empty() {
                 continue;
             }
@@ -59,7 +58,7 @@ impl Unit {
                 return Ok(why);
             }
             tell(course.told(&whole));
-            // Which property has changed does not matter: all that count are asked for.
+            // Any signal causes a full query, whichever property changed.
             if !seen.is_empty() {
                 continue;
             }

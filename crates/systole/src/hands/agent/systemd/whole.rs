@@ -1,6 +1,5 @@
-//! A unit with those that do its work. Debian's postgresql.service, like every target, has no process and stays active
-//! whatever becomes of its servers: those are units of their own, which it wants.
-//! Not here: following their changes (watch.rs).
+//! A unit together with its worker units. Targets and umbrella services such as Debian's postgresql.service have no
+//! process, and stay active even if the units that they pull in fail.
 
 use super::bus::Bus;
 use super::seen::{Doing, Seen};
@@ -11,18 +10,20 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub struct Part {
     pub unit: Seen,
-    /// It is there for that one alone, or is stopped with it.
+    /// Whether only the parent pulls this unit in, or it stops with the parent.
     pub own: bool,
 }
 
+/// A snapshot of a unit and its workers.
 #[derive(Debug)]
 pub struct Whole {
     pub unit: Seen,
-    /// None where the unit has processes itself.
+    /// The workers. Empty if the unit has processes of its own.
     pub parts: Vec<Part>,
 }
 
 impl Whole {
+    /// Reads a unit and, recursively, its workers.
     pub async fn of(bus: &Bus, name: &str) -> zbus::Result<Whole> {
         let unit = Seen::of(bus, name).await?;
         let mut known = BTreeSet::from([unit.name.clone()]);
@@ -32,18 +33,20 @@ impl Whole {
             for name in new {
                 let unit = Seen::of(bus, &name).await?;
                 let own = stops.contains(&unit.name) || unit.is_only_for(&known);
-                // A socket that others want as well, or network-online.target, is what it stands on.
+                // A shared socket or network-online.target is a dependency, not a worker.
                 if unit.left_out || !own && !name.ends_with(".service") {
                     continue;
                 }
-                open.extend(delegated(&unit).filter(|_| own));
+                if own {
+                    open.extend(delegated(&unit));
+                }
                 parts.push(Part { unit, own });
             }
         }
         Ok(Whole { unit, parts })
     }
 
-    /// All of them, the unit first.
+    /// Iterates over the unit and then its workers.
     pub fn units(&self) -> impl Iterator<Item = &Seen> {
         std::iter::once(&self.unit).chain(self.parts.iter().map(|part| &part.unit))
     }
@@ -52,12 +55,12 @@ impl Whole {
         self.parts.iter().map(|part| &part.unit).find(|unit| is(unit))
     }
 
-    /// A part that should run and does not. What works once is done, or was no part of the work.
+    /// Returns a worker that should be running but is not. Oneshot units are ignored.
     pub fn dead(&self) -> Option<&Seen> {
         self.part(|unit| unit.doing == Doing::Rests && !unit.once)
     }
 
-    /// It is active, or done, and nothing shows whether its work is.
+    /// Whether the unit is active or completed, but has no process that could be monitored.
     pub fn is_blind(&self) -> bool {
         match self.unit.doing {
             Doing::Stays => self.part(|unit| unit.doing != Doing::Stays && !unit.once).is_none(),
@@ -66,7 +69,8 @@ impl Whole {
         }
     }
 
-    /// What runs once and is done looks as if it had never run; so does what is started when it is needed.
+    /// Returns the combined state. It is inconclusive for idle oneshot and on-demand units, which look as if they had
+    /// never run.
     pub fn state(&self) -> State {
         let is = |unit: &Seen| format!("{} is {}", unit.name, unit.state);
         let moving = self.part(|unit| unit.doing == Doing::Moves);
@@ -75,7 +79,7 @@ impl Whole {
             Doing::Waits => State::Mute,
             Doing::Moves => State::Halfway(is(&self.unit)),
             Doing::Rests => match moving {
-                // Its servers may need longer for their end than the unit itself.
+                // Workers may take longer to stop than the unit itself.
                 Some(part) => State::Halfway(is(part)),
                 None if self.unit.once && self.unit.state == "inactive" => State::Mute,
                 None => State::Stopped,
@@ -105,7 +109,8 @@ fn delegated(unit: &Seen) -> Option<(Vec<String>, BTreeSet<String>)> {
     };
     let stops: BTreeSet<String> = unit.stops().cloned().collect();
     let mut starts: Vec<String> = unit.starts().filter(works).cloned().collect();
-    // Where a service is bound to some, the others only help: nfs-server wants statd, and mounts of this machine need it too.
+    // If some units are bound to the service, the rest are only helpers. For example, nfs-server wants statd, which
+    // local NFS mounts need too.
     if !unit.name.ends_with(".target") && starts.iter().any(|name| stops.contains(name)) {
         starts.retain(|name| stops.contains(name));
     }

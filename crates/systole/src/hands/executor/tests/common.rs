@@ -1,15 +1,15 @@
-//! One service in the lines of several groups: started once, stopped by the last one, restarted once for all.
+//! Tests of shared services: started once, restarted once, and stopped by the last group.
 use super::*;
 use crate::hands::testing::{address, cable};
 use crate::hands::work::Report;
 
-/// Two addresses, each with the same web server behind it, and something of its own.
+/// Returns two groups, each with an address, a service of its own and the shared web server.
 fn shops(stage: &Stage, extra: &str) -> Vec<Vec<Resource>> {
     let shop = |ip: &str, own: &str| vec![address(ip), stage.agent(own, ""), stage.agent("web", extra)];
     vec![shop("10.9.0.7/24/left", "a"), shop("10.9.0.8/24/left", "b")]
 }
 
-/// What was done with the web server since that line of the trace.
+/// Returns the web server's actions from line `from` of the trace on.
 fn web(stage: &Stage, from: usize) -> Vec<String> {
     stage.trace().into_iter().skip(from).filter(|line| line.starts_with("web")).collect()
 }
@@ -35,7 +35,7 @@ fn what_another_group_needs_is_neither_started_twice_nor_stopped_under_it() {
         assert_eq!(web(&stage, 0), ["web start"]);
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         assert_eq!(web(&stage, 0), ["web start", "web stop"], "the last one stops it");
-        // Both at once, as at the end of the node.
+        // Both groups stop at once, as at shutdown.
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(bench.work(1, JobKind::Start).await, Outcome::Done);
         assert!(bench.executor.release_everything().await);
@@ -105,7 +105,7 @@ fn what_fails_left_of_it_restarts_it_only_where_it_stands_on_a_disk() {
     });
 }
 
-/// Another node mounts it as soon as the first group has let go.
+/// Another node mounts the disk as soon as the first group has stopped.
 #[test]
 fn a_disk_is_never_left_to_another_group() {
     in_private_network(|| async {
@@ -140,7 +140,7 @@ fn the_next_life_of_this_program_knows_whose_it_is_and_a_line_that_is_gone_takes
         assert_eq!(next.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!(next.work(1, JobKind::Start).await, Outcome::Done);
         drop(next);
-        // The line of the first one is gone.
+        // The first group is removed from haresources.
         let mut last = Bench::new(vec![shops(&stage, "").remove(1)], &around);
         last.executor.inspect_all().await;
         until("what only it had is stopped", || !stage.is_on("a")).await;

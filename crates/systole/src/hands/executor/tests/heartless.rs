@@ -1,4 +1,4 @@
-//! What becomes of the services when heart is gone.
+//! Tests of what happens to services when the heart process exits.
 use super::*;
 
 #[test]

@@ -1,4 +1,4 @@
-//! In which order a group leaves: the address last of all, or first where another node has it.
+//! Tests of the stop order: the address goes last, or first if another node has it.
 use super::*;
 use crate::hands::testing::{LIFETIME_S, VirtualTime, address, cable, ip};
 
@@ -44,7 +44,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
         finish_stop(&stage);
         assert_eq!(bench.next_done().await, (JobId(100), Outcome::Done));
         assert_eq!(seen(&stage), "1100");
-        // A stop in good order hears that another node has the address by now, and goes on.
+        // During an orderly stop, another node takes the address. The stop continues.
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         bench.executor.run(job(101, false));
         until("it stops", || seen(&stage) == "11001").await;
@@ -53,7 +53,7 @@ fn the_address_goes_last_and_first_where_another_node_has_it() {
         assert!(!there("10.9.0.7/"), "at once");
         finish_stop(&stage);
         assert_eq!(bench.next_done().await, (JobId(101), Outcome::Done));
-        assert_eq!(seen(&stage), "110010", "the stop was not begun anew");
+        assert_eq!(seen(&stage), "110010", "the stop was not restarted");
     });
 }
 
@@ -99,7 +99,7 @@ fn a_start_whose_right_has_ended_waits_for_the_next_one_and_holds_nobody_up() {
         assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         bench.executor.keep(&groups, ended());
         let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("no beat, no address") };
-        assert!(why.contains("heart has not run for a lifetime of the address"), "{why}");
+        assert!(why.contains("the daemon stalled for longer than the address lifetime"), "{why}");
         assert!(!there("10.9.0.7/"));
     });
 }
@@ -164,7 +164,7 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
     });
 }
 
-/// The process that stops it is killed, and the next one knows the new lines only.
+/// The hands process is killed during the stop, and its successor has only the new configuration.
 #[test]
 fn what_only_old_lines_had_is_stopped_by_the_next_hands_where_this_one_dies() {
     in_private_network(|| async {
@@ -192,7 +192,7 @@ fn what_only_old_lines_had_is_stopped_by_the_next_hands_where_this_one_dies() {
         until("both are being stopped", || stage.path("old.ending").exists() && stage.path("aside.ending").exists())
             .await;
         drop(bench);
-        // What this process still does changes nothing for the next one.
+        // Copy the files, so that tasks of the old executor cannot affect the new one.
         let next = tempfile::tempdir().unwrap();
         for name in ["lines", "gone"] {
             std::fs::copy(run_dir.path().join(name), next.path().join(name)).unwrap();
@@ -202,7 +202,7 @@ fn what_only_old_lines_had_is_stopped_by_the_next_hands_where_this_one_dies() {
         bench.executor.inspect_all().await;
         bench.begin(0, JobKind::Start);
         let stops = |name: &str| stage.trace().iter().filter(|line| **line == format!("{name} stop")).count();
-        until("both are stopped anew", || (stops("old"), stops("aside")) == (2, 2)).await;
+        until("both are stopped again", || (stops("old"), stops("aside")) == (2, 2)).await;
         std::fs::write(stage.path("go"), "").unwrap();
         assert_eq!(bench.next_done().await.1, Outcome::Done);
         until("nothing is left to stop", || std::fs::read(next.path().join("gone")).unwrap() == b"[]").await;

@@ -1,9 +1,9 @@
-//! Warm members: started, stopped and watched apart from the hold of their group.
+//! Tests of warm members, which run and are monitored whether or not their group is active.
 use super::*;
 use crate::hands::testing::{address, cable, ip};
 use crate::hands::work::Report;
 
-/// A script that moves, and right of it one that is warm.
+/// Returns a group of an ordinary script followed by a warm one.
 fn group(stage: &Stage) -> Vec<Resource> {
     let asked = format!("[ $action = status ] && echo x >> {}", stage.path("asked").display());
     let mut web = stage.agent("web", &asked);
@@ -35,9 +35,9 @@ fn what_is_warm_runs_beside_the_hold() {
         let asked = || std::fs::read_to_string(stage.path("asked")).unwrap_or_default().lines().count();
         let now = asked();
         until("it is asked twice", || asked() >= now + 2).await;
-        // It is not held: what dies is the warm one, and it alone is started again.
+        // On a standby, only the failed warm service is restarted.
         std::fs::remove_file(stage.path("web.on")).unwrap();
-        bench.note("Failed web: its status says that it does not run").await;
+        bench.note("Failed web: status reports that it is not running").await;
         assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
         assert_eq!(on(&stage), (false, true));
         assert_eq!(bench.work(0, JobKind::Cool).await, Outcome::Done);
@@ -46,7 +46,7 @@ fn what_is_warm_runs_beside_the_hold() {
     });
 }
 
-/// It would stay dead for ever: a fresh look at a script takes its first "stopped" for nothing.
+/// Monitoring ignores a script's initial "stopped", so it must remember across jobs that the service was running.
 #[test]
 fn a_warm_service_that_died_before_the_takeover_is_missed() {
     in_private_network(|| async {
@@ -59,7 +59,7 @@ fn a_warm_service_that_died_before_the_takeover_is_missed() {
         let start = bench.begin(0, JobKind::Start);
         std::fs::remove_file(stage.path("web.on")).unwrap();
         assert_eq!(bench.next_done().await, (start, Outcome::Done));
-        bench.note("Failed web: its status says that it does not run").await;
+        bench.note("Failed web: status reports that it is not running").await;
         assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Partial), "as during maintenance");
         assert!(bench.executor.release_everything().await);
     });
@@ -94,7 +94,7 @@ fn at_the_death_of_heart_what_is_warm_is_stopped_too() {
         assert_eq!(bench.work(0, JobKind::Warm).await, Outcome::Done);
         assert!(bench.executor.release_everything().await);
         assert_eq!(on(&stage), (false, false));
-        // What another life of this program left is found by its own word.
+        // A service left by an earlier incarnation is found by its status.
         std::fs::write(stage.path("web.on"), "").unwrap();
         let mut next = Bench::new(vec![group(&stage)], &usual());
         next.executor.inspect_all().await;
@@ -113,13 +113,13 @@ fn what_is_added_where_it_does_not_belong_is_removed_and_in_the_end_told() {
         for _ in 0..3 {
             add();
             bench.notes.clear();
-            bench.note("10.9.0.7 was added here by somebody else").await;
+            bench.note("another program added 10.9.0.7 to this node").await;
             assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
         }
         add();
         loop {
             if let Report::News(Input::ResourceFailed { why, .. }) = bench.reports.recv().await.unwrap() {
-                assert!(why.contains("another program adds it here again and again"), "{why}");
+                assert!(why.contains("another program keeps adding 10.9.0.7"), "{why}");
                 break;
             }
         }
@@ -142,7 +142,7 @@ fn a_warm_service_that_listens_on_an_address_that_is_not_here_names_the_cure() {
             for (value, told) in [("0", true), ("1", false)] {
                 std::fs::write(&setting, value).unwrap();
                 let why = failed(bench.work(0, JobKind::Warm).await);
-                let cure = format!("it listens on {}", ip.split('/').next().unwrap());
+                let cure = format!("the service binds to {}", ip.split('/').next().unwrap());
                 let has = why.contains(&cure) && why.contains(&format!("sysctl -w net.{family}.ip_nonlocal_bind=1"));
                 assert_eq!(has, told, "{why}");
             }

@@ -1,4 +1,4 @@
-//! What the word of a script is worth after its start.
+//! Tests of monitoring scripts by their status.
 use super::*;
 use crate::hands::work::Report;
 use systole_config::watching::Monitor;
@@ -40,9 +40,9 @@ fn what_fails_is_reported_once_and_a_start_restarts_it_and_what_stands_right_of_
         }
         let mut bench = Bench::new(vec![agents], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        // It has to say that it runs before its "stopped" counts.
+        // A script must report running before its "stopped" counts.
         let asked = async |name: &str| {
-            // The second question comes after the first was answered.
+            // Another status call shows that the previous one has completed.
             for _ in 0..3 {
                 let flag = stage.path(&format!("asked-{name}"));
                 let _ = std::fs::remove_file(&flag);
@@ -51,13 +51,13 @@ fn what_fails_is_reported_once_and_a_start_restarts_it_and_what_stands_right_of_
         };
         asked("b").await;
         std::fs::remove_file(stage.path("b.on")).unwrap();
-        bench.note("Failed b: its status says that it does not run").await;
+        bench.note("Failed b: status reports that it is not running").await;
         let before = stage.trace().len();
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         let trace = stage.trace();
         let done: Vec<&String> = trace.iter().skip(before).collect();
         assert_eq!(done, ["c stop", "b stop", "b start", "c start"]);
-        // And it is watched again.
+        // Monitoring resumes after the restart.
         asked("a").await;
         std::fs::remove_file(stage.path("a.on")).unwrap();
         bench.note("Failed a: ").await;

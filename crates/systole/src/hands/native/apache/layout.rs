@@ -1,8 +1,7 @@
-//! Where Apache lies and by which settings it runs, as the distribution has it.
-//! Not here: starting and stopping it.
+//! Finds Apache's executable, configuration, environment and pid file on this distribution.
 
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::{Call, Turn};
+use crate::hands::agent::process::{Call, CallError, Turn};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -19,14 +18,14 @@ const CONFIGURATIONS: [&str; 4] = [
     "/usr/local/apache2/conf/httpd.conf",
 ];
 
-/// The shell may take this long over `envvars`.
+/// The timeout for sourcing `envvars`.
 const ENVVARS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Prints the environment after reading `$1`, entries ended by zero bytes, and the ids of the user Apache runs as.
 const READ_ENVVARS: &str = r#". "$1"; env -0; u=${APACHE_RUN_USER:-root}
 printf 'SYSTOLE_UID=%s\0SYSTOLE_GID=%s\0' "$(id -u "$u")" "$(id -g "$u")""#;
 
-/// Is there any Apache on this machine?
+/// Whether Apache is installed.
 pub fn is_installed() -> bool {
     PROGRAMS.iter().any(|path| Path::new(path).exists())
 }
@@ -34,32 +33,51 @@ pub fn is_installed() -> bool {
 /// All that is needed to start, find and stop one Apache.
 #[derive(Debug, Clone)]
 pub struct Layout {
-    /// Its path with symbolic links resolved, as /proc/PID/exe shows it.
+    /// The executable with symbolic links resolved, as /proc/PID/exe shows it.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     pub environment: Vec<(String, String)>,
     pub configuration: PathBuf,
     pub pid_file: PathBuf,
-    /// Directories it needs, and whether they belong to the user it runs as.
+    /// The directories that Apache needs, and whether its user must own each.
     directories: Vec<(PathBuf, bool)>,
     owner: Option<(u32, u32)>,
     envvars: PathBuf,
     stamp: Option<SystemTime>,
 }
 
+/// A failure to find Apache, read its settings or prepare its directories.
+#[derive(Debug, thiserror::Error)]
+pub enum LayoutError {
+    #[error("Apache is not installed (package apache2 or httpd)")]
+    NotInstalled,
+    #[error("cannot find Apache's configuration file")]
+    NoConfiguration,
+    #[error("cannot resolve {path}: {error}")]
+    Resolve { path: PathBuf, error: std::io::Error },
+    #[error("cannot read Apache's settings from {path}: {error}")]
+    Query { path: PathBuf, error: Box<CallError> },
+    #[error("{path} cannot be read by the shell{output}")]
+    Envvars { path: PathBuf, output: String },
+    #[error("cannot create {path}: {error}")]
+    CreateDirectory { path: PathBuf, error: std::io::Error },
+    #[error("cannot change the owner of {path} to Apache's user: {error}")]
+    Chown { path: PathBuf, error: std::io::Error },
+}
+
 impl Layout {
-    /// Looks at this machine. `argument` is the configuration file, when the resource names one.
+    /// Detects the layout. `argument` is the configuration file, if the resource names one.
     ///
     /// # Errors
-    /// A sentence: not installed, or its settings cannot be read.
-    pub async fn read(argument: Option<&str>) -> Result<Layout, String> {
+    /// Fails if Apache is not installed or its settings cannot be read.
+    pub async fn read(argument: Option<&str>) -> Result<Layout, LayoutError> {
         let exists = |path: &&str| Path::new(path).exists();
-        let program =
-            PROGRAMS.iter().find(|path| exists(path)).ok_or("Apache is not installed (package apache2 or httpd)")?;
-        let program = std::fs::canonicalize(program).map_err(|e| format!("{program}: {e}"))?;
+        let program = PROGRAMS.iter().find(|path| exists(path)).ok_or(LayoutError::NotInstalled)?;
+        let program = std::fs::canonicalize(program)
+            .map_err(|error| LayoutError::Resolve { path: PathBuf::from(program), error })?;
         let configuration = match argument {
             Some(named) => PathBuf::from(named),
-            None => CONFIGURATIONS.iter().find(|path| exists(path)).ok_or("Apache has no configuration file")?.into(),
+            None => CONFIGURATIONS.iter().find(|path| exists(path)).ok_or(LayoutError::NoConfiguration)?.into(),
         };
         let directory = configuration.parent().unwrap_or(Path::new("/")).to_owned();
         let envvars = directory.join("envvars");
@@ -104,28 +122,29 @@ impl Layout {
         self.environment.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Has somebody edited `envvars` since?
+    /// Whether `envvars` is unchanged since it was read.
     pub fn is_current(&self) -> bool {
         modified(&self.envvars) == self.stamp
     }
 
-    /// How it is run. First makes the directories that vanish at a reboot, as the init script does.
-    pub fn call(&self, deadline: Duration) -> Result<Call, String> {
+    /// Returns the start command. First creates the directories that a reboot removes, as the init script does.
+    pub fn call(&self, deadline: Duration) -> Result<Call, LayoutError> {
         for (path, owned) in &self.directories {
             if path.is_dir() {
                 continue;
             }
-            std::fs::create_dir_all(path).map_err(|e| format!("cannot make {}: {e}", path.display()))?;
-            if let Some((user, group)) = self.owner.filter(|_| *owned) {
+            std::fs::create_dir_all(path)
+                .map_err(|error| LayoutError::CreateDirectory { path: path.clone(), error })?;
+            if *owned && let Some((user, group)) = self.owner {
                 let owner = std::os::unix::fs::chown(path, Some(user), Some(group));
-                owner.map_err(|e| format!("cannot give {} to the user of Apache: {e}", path.display()))?;
+                owner.map_err(|error| LayoutError::Chown { path: path.clone(), error })?;
             }
         }
         let (arguments, environment) = (self.arguments.clone(), self.environment.clone());
         Ok(Call { program: self.program.clone(), arguments, environment, deadline })
     }
 
-    /// Where the first `Listen` says that it will answer; read anew, as the file may have been edited.
+    /// Returns the address of the first `Listen` directive. Rereads the files, which may have been edited.
     pub fn listen(&self) -> Option<SocketAddr> {
         let ports = self.configuration.with_file_name("ports.conf");
         [&self.configuration, &ports].into_iter().find_map(|file| first_listen(&std::fs::read_to_string(file).ok()?))
@@ -136,13 +155,16 @@ fn modified(path: &Path) -> Option<SystemTime> {
     std::fs::metadata(path).and_then(|meta| meta.modified()).ok()
 }
 
-async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, String>, String> {
+async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, String>, LayoutError> {
     let mut call = Call::plain("/bin/sh".into(), ["-c", READ_ENVVARS, "sh"], ENVVARS_LIMIT);
     call.arguments.push(file.into());
     call.environment.push(("APACHE_CONFDIR".to_owned(), directory.display().to_string()));
-    let finished = call.run(&Turn::default()).await.map_err(|e| format!("{}: {e}", file.display()))?;
+    let finished = call
+        .run(&Turn::default())
+        .await
+        .map_err(|error| LayoutError::Query { path: file.to_owned(), error: Box::new(error) })?;
     if !finished.status.success() {
-        return Err(format!("{} cannot be read by the shell{}", file.display(), finished.output.said()));
+        return Err(LayoutError::Envvars { path: file.to_owned(), output: finished.output.said() });
     }
     let text = finished.output.text();
     let pairs = text.split('\0').filter_map(|entry| entry.split_once('='));
@@ -150,20 +172,23 @@ async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, 
     Ok(pairs.filter(|(name, _)| !ours(name)).map(|(n, v)| (n.to_owned(), v.to_owned())).collect())
 }
 
-/// What was decided when the program was built, as it prints it itself, whatever it thinks of its configuration.
-async fn settings(program: &Path) -> Result<String, String> {
+/// Returns the compile-time settings from `-V`, even if the configuration is invalid.
+async fn settings(program: &Path) -> Result<String, LayoutError> {
     let call = Call::plain(program.to_owned(), ["-V"], ENVVARS_LIMIT);
-    let finished = call.run(&Turn::default()).await.map_err(|e| format!("{}: {e}", program.display()))?;
+    let finished = call
+        .run(&Turn::default())
+        .await
+        .map_err(|error| LayoutError::Query { path: program.to_owned(), error: Box::new(error) })?;
     Ok(finished.output.text())
 }
 
-/// One of them, as ` -D DEFAULT_PIDLOG="logs/httpd.pid"`.
+/// Extracts one compile-time setting, such as ` -D DEFAULT_PIDLOG="logs/httpd.pid"`.
 fn built_in<'a>(settings: &'a str, name: &str) -> Option<&'a str> {
     let value = |line: &'a str| line.trim().strip_prefix("-D ")?.strip_prefix(name)?.strip_prefix('=');
     settings.lines().find_map(value).map(|value| value.trim_matches('"'))
 }
 
-/// What the file itself says: a second Apache beside the usual one has the same `envvars`, and a file of its own.
+/// Returns the `PidFile` of the configuration file. A second instance shares `envvars`, but has its own pid file.
 fn own_pid_file(values: &BTreeMap<String, String>, configuration: &Path) -> Option<PathBuf> {
     let text = std::fs::read_to_string(configuration).ok()?;
     let mut path = directive(&text, "PidFile").next()?.trim_matches('"').to_owned();
@@ -194,7 +219,7 @@ fn directories(values: &BTreeMap<String, String>) -> Vec<(PathBuf, bool)> {
     plain.chain(pid).chain(socks).chain(at("APACHE_LOCK_DIR").map(|dir| (dir, true))).collect()
 }
 
-/// First words behind a directive, in order; section lines and comments do not match.
+/// Returns the first argument of each occurrence of a directive. Section lines and comments do not match.
 fn directive<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     text.lines().filter_map(move |line| {
         let mut words = line.split_whitespace();

@@ -1,4 +1,4 @@
-//! With the real Apache of this machine, in private namespaces.
+//! Tests with the installed Apache, in private namespaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::executor::Surroundings;
@@ -9,7 +9,7 @@ use std::io::{Read, Write};
 use systole_config::ResourceKind;
 use systole_core::{Condition, JobKind, Outcome};
 
-/// Fresh directories for what Apache writes, seen by this thread and its children alone; ends what still runs.
+/// Private, empty directories for Apache. Dropping this kills any Apache that is left.
 struct Site;
 
 impl Site {
@@ -150,7 +150,10 @@ fn a_stranger_on_the_port_and_a_wrong_configuration_fail_with_apache_s_own_words
         let stranger = std::net::TcpListener::bind("[::]:80").unwrap();
         let mut bench = Bench::new(vec![vec![apache()]], &Surroundings::default());
         let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
-        assert!(why.starts_with("apache2: start failed: /usr/sbin/apache2 ended early: exit code 1: "), "{why}");
+        assert!(
+            why.starts_with("apache2: start failed: /usr/sbin/apache2 exited during start-up with exit code 1: "),
+            "{why}"
+        );
         assert!(why.contains("could not bind to address"), "{why}");
         drop(stranger);
 
@@ -169,7 +172,7 @@ fn a_replaced_start_leaves_no_apache() {
     in_private_network(|| async {
         cable();
         let _site = Site::new();
-        // Replaced in the very moment in which its process has appeared.
+        // Cancel the start as soon as Apache's process appears.
         let mut bench = Bench::new(vec![vec![apache()]], &Surroundings::default());
         bench.executor.inspect_all().await;
         let program = std::fs::canonicalize("/usr/sbin/apache2").unwrap();
@@ -224,7 +227,7 @@ fn edited_envvars_are_read_again() {
         write_script(&envvars, "export APACHE_PID_FILE=/run/two.pid; exit 1\n");
         let later = std::time::SystemTime::now() + Duration::from_secs(5);
         std::fs::File::options().write(true).open(&envvars).unwrap().set_modified(later).unwrap();
-        let why = apache.layout().await.unwrap_err();
+        let why = apache.layout().await.unwrap_err().to_string();
         assert!(why.contains("envvars cannot be read by the shell"), "{why}");
     });
 }

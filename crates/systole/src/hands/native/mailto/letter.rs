@@ -1,11 +1,10 @@
-//! One mail as text: who, to whom, and the words, so that nothing of them can become a header or an address.
-//! Not here: what is said in it, and how it is handed over.
+//! Formats a mail so that its text cannot inject headers or recipients.
 
 use crate::time::Local;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use std::hash::{BuildHasher, RandomState};
 
-/// Bytes in one encoded word: with its frame it stays below the 75 characters that one may have.
+/// The bytes per RFC 2047 encoded word, which keeps it below the limit of 75 characters.
 const ENCODED: usize = 39;
 /// SMTP refuses lines of more than 998 bytes.
 const LINE: usize = 900;
@@ -15,7 +14,7 @@ const LINE: usize = 900;
 pub struct Address(String);
 
 impl Address {
-    /// Nothing for what cannot be one, or would be more than one.
+    /// Parses exactly one address. Returns `None` for anything else.
     pub fn parse(word: &str) -> Option<Address> {
         let (user, domain) = word.rsplit_once('@').unwrap_or((word, "localhost"));
         let plain = |c: char| c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_control() && !c.is_whitespace());
@@ -25,6 +24,7 @@ impl Address {
         good.then(|| Address(format!("{user}@{domain}")))
     }
 
+    /// Returns the address as `user@domain`.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -40,7 +40,7 @@ pub struct Letter {
 }
 
 impl Letter {
-    /// `name` is the sender's, as people read it; `now` in seconds since 1970.
+    /// Formats a mail. `name` is the sender's display name, and `now` is Unix time in seconds.
     pub fn new(name: &str, from: Address, to: Vec<Address>, subject: &str, body: &str, now: i64) -> Letter {
         let name = match words(name) {
             plain if plain == name => format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\"")),
@@ -71,7 +71,7 @@ impl Letter {
     }
 }
 
-/// Text of a header: itself where every mail program takes it so, encoded words otherwise.
+/// Returns a header value unchanged if it is plain ASCII, otherwise as RFC 2047 encoded words.
 fn words(text: &str) -> String {
     let plain = |c: char| c == ' ' || c.is_ascii_graphic();
     if text.chars().all(plain) && !text.contains("=?") && text.len() < LINE {

@@ -1,30 +1,30 @@
-//! Hands a mail to this machine's `sendmail`.
-//! Not here: how long that may take (mailto.rs).
+//! Submits a mail through the local `sendmail` program.
 
+use super::MailError;
 use super::letter::Letter;
 use crate::hands::agent::capture::Capture;
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::exit_words;
+use crate::hands::agent::process::Finished;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, Command};
 
-/// A mailer that has failed may have left a child behind, which keeps its output open.
+/// How long to wait for a failed mailer's output. A child of it may keep the pipe open.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
-/// The error has the mailer's own words: its exit code alone does not say what to mend.
-pub async fn send(letter: &Letter, program: &Path, recipients: &[String]) -> Result<(), String> {
-    let refused = |error: std::io::Error| format!("{}: {error}", program.display());
+/// Submits the mail. An error includes the mailer's output, because the exit code alone does not give the cause.
+pub async fn send(letter: &Letter, program: &Path, recipients: &[String]) -> Result<(), MailError> {
+    let refused = |error: std::io::Error| MailError::RunSendmail { program: program.to_owned(), error };
     let mut command = Command::new(program);
     command.args(["-i", "--"]).args(recipients).env_clear().env("PATH", PATH);
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).current_dir("/");
     let mut child = command.process_group(0).kill_on_drop(true).spawn().map_err(refused)?;
-    // A task of its own: a child that delivers in the background must not meet a closed pipe.
+    // Drain in a separate task, so that a child that delivers in the background does not get SIGPIPE.
     let complaints = tokio::spawn(drain(child.stderr.take()));
     if let Some(mut input) = child.stdin.take() {
-        // A program gets the line ends of Unix and adds the CR itself.
+        // sendmail expects Unix line endings.
         let text = letter.text.replace("\r\n", "\n");
         // A mailer that refuses without reading breaks the pipe; its exit code tells more than that error.
         let _ = input.write_all(text.as_bytes()).await;
@@ -34,7 +34,8 @@ pub async fn send(letter: &Letter, program: &Path, recipients: &[String]) -> Res
         return Ok(());
     }
     let complaints = tokio::time::timeout(LAST_WORDS, complaints).await.ok().and_then(Result::ok).unwrap_or_default();
-    Err(format!("{} gave {}{}", program.display(), exit_words(status), complaints.said()))
+    let finished = Finished { status, output: complaints, left: None };
+    Err(MailError::Sendmail(finished.failure(program.display())))
 }
 
 async fn drain(mut pipe: Option<ChildStderr>) -> Capture {

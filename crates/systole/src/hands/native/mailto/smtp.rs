@@ -1,5 +1,4 @@
-//! One mail handed to an SMTP server of this machine or nearby, without encryption and without a password.
-//! Not here: the mail itself.
+//! A minimal SMTP client for a local relay, without encryption or authentication.
 
 use super::letter::Letter;
 use std::io::{Error, ErrorKind, Result};
@@ -9,9 +8,9 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-/// The limit for one step of the dialogue.
+/// The timeout for each SMTP command or reply.
 const STEP: Duration = Duration::from_secs(5);
-/// More than any server says about one mail.
+/// The limit on the bytes that are read from the server.
 const WORDS: u64 = 65_536;
 
 struct Dialogue {
@@ -24,13 +23,13 @@ pub async fn send(letter: &Letter, host: &str, port: u16) -> Result<()> {
     let stream = step(TcpStream::connect((host, port))).await?;
     let (from, to) = stream.into_split();
     let mut dialogue = Dialogue { from: BufReader::new(from.take(WORDS)), to };
-    dialogue.answer("the greeting", '2').await?;
+    dialogue.answer("the connection", '2').await?;
     let abilities = dialogue.ask("EHLO localhost", '2').await?;
     let foreign = !letter.from.as_str().is_ascii() || letter.to.iter().any(|to| !to.as_str().is_ascii());
     let form = match (foreign, abilities.to_ascii_uppercase().contains("SMTPUTF8")) {
         (false, _) => "",
         (true, true) => " SMTPUTF8",
-        (true, false) => return Err(Error::other("this SMTP server takes addresses in ASCII only")),
+        (true, false) => return Err(Error::other("the SMTP server accepts only ASCII addresses")),
     };
     dialogue.ask(&format!("MAIL FROM:<{}>{form}", letter.from.as_str()), '2').await?;
     for to in &letter.to {
@@ -40,7 +39,7 @@ pub async fn send(letter: &Letter, host: &str, port: u16) -> Result<()> {
     // A line that begins with a dot would end the mail.
     let text = letter.text.replace("\r\n.", "\r\n..");
     dialogue.ask(&format!("{text}."), '2').await?;
-    // It has the mail; how it says goodbye is its own affair.
+    // The mail is accepted, so the reply to QUIT does not matter.
     let _ = dialogue.to.write_all(b"QUIT\r\n").await;
     Ok(())
 }
@@ -51,13 +50,13 @@ impl Dialogue {
         self.answer(words.lines().next().unwrap_or_default(), wanted).await
     }
 
-    /// All lines of one answer. `wanted` is the first digit of a good one.
+    /// Reads a possibly multi-line reply, whose code must start with the digit `wanted`.
     async fn answer(&mut self, asked: &str, wanted: char) -> Result<String> {
         let mut all = String::new();
         loop {
             let mut line = String::new();
             if step(self.from.read_line(&mut line)).await? == 0 {
-                return Err(Error::new(ErrorKind::UnexpectedEof, "the SMTP server hung up"));
+                return Err(Error::new(ErrorKind::UnexpectedEof, "the SMTP server closed the connection"));
             }
             all.push_str(&line);
             // "250-more" goes on, "250 last" does not.
@@ -68,7 +67,7 @@ impl Dialogue {
         if all.starts_with(wanted) {
             Ok(all)
         } else {
-            Err(Error::other(format!("SMTP answer to {asked}: {}", all.trim())))
+            Err(Error::other(format!("the SMTP server rejected {asked}: {}", all.trim())))
         }
     }
 }

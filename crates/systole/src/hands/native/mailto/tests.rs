@@ -1,4 +1,4 @@
-//! Tests of `hands::native::mailto`; what it promises, seen from outside.
+//! Tests of `MailTo`, with a mock sendmail and a mock SMTP server.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::executor::Surroundings;
@@ -36,7 +36,7 @@ fn a_missing_mailer_is_one_warning_and_never_a_failed_group() {
         for _ in 0..2 {
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
-            bench.note("MailTo::root: notice not sent: there is no mailer").await;
+            bench.note("MailTo::root: notification not sent: there is no mailer").await;
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         }
         until_all_are_sent(idle).await;
@@ -88,7 +88,7 @@ fn a_mail_names_the_group_as_its_owner_does_and_a_refusal_has_the_words_of_the_m
         configuration.groups[0].name = Some("shop".to_owned());
         let mut bench = Bench::of(&configuration, &around(&sendmail.display().to_string(), 25));
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        bench.note("gave exit code 65: not taken: Subject: Resource group shop: started on alpha").await;
+        bench.note("failed with exit code 65: not taken: Subject: Resource group shop: started on alpha").await;
     });
 }
 
@@ -105,7 +105,7 @@ fn a_group_that_is_tried_for_ever_fills_no_mailbox() {
             assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
             assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
         }
-        bench.note("12 notices within 10 min are the limit").await;
+        bench.note("reached the limit of 12 notifications in 10 min").await;
         until_all_are_sent(idle).await;
         assert_eq!(std::fs::read_to_string(&sent).unwrap().len(), NOTICES);
     });
@@ -144,7 +144,7 @@ fn without_sendmail_smtp_is_spoken() {
     });
 }
 
-/// A mail server for one mail; gives every line it heard.
+/// Accepts one mail over SMTP, and returns every line received.
 fn serve_one(server: &std::net::TcpListener) -> Vec<String> {
     let (stream, _) = server.accept().unwrap();
     let mut writer = stream.try_clone().unwrap();

@@ -1,7 +1,7 @@
-//! A lease is the right to keep an address for one lifetime. Heart renews it with its beats, and the kernel removes the address
-//! when that stops. So a node whose heart is stopped or killed loses its addresses.
-//! Not here: telling the kernel (writer.rs), which node gets a lease (core, `Cluster::entitled`).
+//! Address leases. A lease allows this node to keep an address for one lifetime. The heart process renews it with each
+//! heartbeat, so the kernel removes the address if that process hangs or is killed.
 
+use crate::hands::network::error::NetworkError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,25 +15,27 @@ const SECOND_NS: u64 = 1_000_000_000;
 /// The kernel counts whole seconds. A grant may arrive this late without costing one. `Timing::address_lifetime_s` allows for it.
 const SLACK_NS: u64 = 300_000_000;
 
+/// The leases of this node's service addresses.
 #[derive(Debug, Default)]
 pub struct Leases {
-    /// `None`: nothing expires.
+    /// The length of a lease, or `None` if addresses do not expire.
     lifetime_s: Option<u32>,
-    /// The moment of the last grant, `None` for an adopted address that has had none. An address without an entry may be taken,
-    /// because a job of heart is a grant by itself.
+    /// The time of the last grant, or `None` for an adopted address without one. An address without an entry may be
+    /// added, because a start job implies a grant.
     granted_ns: BTreeMap<IpAddr, Option<u64>>,
-    /// During maintenance a granted lease lasts until then, whatever becomes of heart.
+    /// The end of leases that are extended for maintenance. They hold even if the heart process exits.
     extended_ns: BTreeMap<IpAddr, u64>,
-    /// These may not be here for the moment, whatever was granted.
+    /// Addresses that must temporarily stay off this node, regardless of their lease.
     pub(super) withheld: BTreeSet<IpAddr>,
 }
 
 impl Leases {
+    /// Starts without any grants.
     pub fn new(lifetime_s: Option<u32>) -> Leases {
         Leases { lifetime_s, ..Leases::default() }
     }
 
-    /// A grant that is older than the last one changes nothing.
+    /// Records a grant, unless a newer one is known.
     pub fn grant(&mut self, ip: IpAddr, since_ns: u64) {
         let granted = self.granted_ns.entry(ip).or_default();
         *granted = Some(since_ns).max(*granted);
@@ -44,18 +46,19 @@ impl Leases {
         self.extended_ns = specs.iter().map(|spec| (spec.ip, until_ns)).collect();
     }
 
-    /// An earlier daemon left the address. Nothing may prolong its stay before heart grants that.
+    /// Records an address from an earlier incarnation. Its lifetime may not be extended before the first grant.
     pub fn adopt(&mut self, ip: IpAddr) {
         self.granted_ns.entry(ip).or_default();
     }
 
-    /// A job of heart takes the addresses. An error if the lease of one has lapsed.
-    pub fn admit(&mut self, specs: &[AddressSpec]) -> Result<(), String> {
+    /// Checks that a start job may add the addresses. Fails if one of their leases has expired.
+    pub fn admit(&mut self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
         self.granted_ns.retain(|ip, granted| granted.is_some() || specs.iter().all(|spec| spec.ip != *ip));
         let Some(AddressSpec { ip, .. }) = specs.iter().find(|spec| !self.may_add(spec.ip)) else { return Ok(()) };
-        Err(format!("{ip}: heart has not run for a lifetime of the address, so it may not be here"))
+        Err(NetworkError::LeaseExpired(*ip))
     }
 
+    /// Drops the lease of a released address.
     pub fn end(&mut self, ip: IpAddr) {
         self.granted_ns.remove(&ip);
         self.withheld.remove(&ip);
@@ -68,12 +71,12 @@ impl Leases {
         !self.withheld.contains(&ip) && (unlimited || lasts())
     }
 
-    /// To add an address, a whole second must be left.
+    /// Whether the address may be added, which needs at least one second of its lease.
     pub fn may_add(&self, ip: IpAddr) -> bool {
         self.left_s(ip) != Some(0)
     }
 
-    /// Whole seconds for the kernel. `None` if nothing expires.
+    /// Returns the remaining lease in whole seconds, or `None` if addresses do not expire.
     pub fn left_s(&self, ip: IpAddr) -> Option<u32> {
         if self.withheld.contains(&ip) {
             return Some(0);
@@ -84,7 +87,7 @@ impl Leases {
         Some(granted_ns.map_or(0, |since_ns| seconds_left(lifetime_s, since_ns).max(extended_s)))
     }
 
-    /// How long no other node will take any of them, if heart renews nothing more. Zero if nothing expires.
+    /// Returns how long no other node will take the addresses if renewals stop. Zero if addresses do not expire.
     pub fn safe_for(&self, specs: &[AddressSpec]) -> Duration {
         let end_ns = specs.iter().map(|spec| self.end_ns(spec.ip)).min().flatten().unwrap_or(0);
         Duration::from_nanos(end_ns.saturating_sub(monotonic_ns()))

@@ -1,7 +1,7 @@
-//! Groups that are taken in the same moment get their addresses in one write and one burst of announcements.
-//! Not here: what happens to them afterwards (addresses.rs).
+//! Batches the addresses of groups that start together into one netlink write and one burst of announcements.
 
 use super::Addresses;
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel;
 use crate::hands::network::snapshot::Snapshot;
 use crate::hands::task::Locked;
@@ -12,10 +12,11 @@ use systole_sys::wait::monotonic_ns;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// How long a group waits for a lease. On a starved machine several short leases in a row may lapse on their way here.
+/// How long a group waits for a valid lease. On an overloaded node, several short leases may expire in transit.
 const PATIENCE: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(10);
 
+/// The result of adding a group's addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Taken {
     /// All addresses were present already.
@@ -23,17 +24,18 @@ pub struct Taken {
     /// When they were added, and when they were announced.
     pub up_ns: u64,
     pub announced_ns: u64,
-    /// Why they could not be announced. That is no failure.
-    pub unannounced: Option<String>,
+    /// The error from announcing the addresses, which does not fail the start.
+    pub unannounced: Option<NetworkError>,
 }
 
+/// Requests that wait for the next batch.
 #[derive(Debug, Default)]
 pub struct Queue(Locked<Waiting>);
 
 #[derive(Debug, Default)]
 struct Waiting {
     requests: Vec<Request>,
-    /// After a write the next one waits for as long as it took, so that the jobs of many decisions come together.
+    /// The earliest time of the next write. Pausing for as long as the last one took lets more requests accumulate.
     rests_until: Option<Instant>,
 }
 
@@ -41,20 +43,22 @@ struct Waiting {
 struct Request {
     specs: Vec<AddressSpec>,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Taken, String>>,
+    answer: oneshot::Sender<Result<Taken, NetworkError>>,
 }
 
 impl Queue {
-    pub async fn take(&self, addresses: &Locked<Addresses>, specs: &[AddressSpec]) -> Result<Taken, String> {
+    /// Adds and announces the addresses in the next batch.
+    pub async fn take(&self, addresses: &Locked<Addresses>, specs: &[AddressSpec]) -> Result<Taken, NetworkError> {
         let (answer, taken) = oneshot::channel();
         if self.0.lock().requests.is_empty() {
-            // It runs after all tasks that are ready, so the jobs of one decision come together.
+            // The new task runs after all ready tasks, so the jobs of one decision share a batch.
             tokio::spawn(drain(self.0.clone(), addresses.clone()));
         }
         self.0.lock().requests.push(Request { specs: specs.to_vec(), deadline: Instant::now() + PATIENCE, answer });
-        taken.await.unwrap_or_else(|_| Err("the addresses were not added: this program ends".to_owned()))
+        taken.await.unwrap_or(Err(NetworkError::ShuttingDown))
     }
 
+    /// Drops the waiting requests that include any of these addresses.
     pub fn cancel(&self, specs: &[AddressSpec]) {
         let is_cancelled = |wanted: &AddressSpec| specs.iter().any(|spec| spec.ip == wanted.ip);
         self.0.lock().requests.retain(|request| !request.specs.iter().any(is_cancelled));
@@ -72,7 +76,7 @@ async fn drain(waiting: Locked<Waiting>, addresses: Locked<Addresses>) {
 }
 
 impl Waiting {
-    /// Serves the requests that have a lease. True if others are left: their next lease may lie unread in the inbox.
+    /// Serves the requests that have a lease. Returns whether others remain, whose renewal may still be queued.
     fn serve(&mut self, addresses: &mut Addresses) -> bool {
         let begun = Instant::now();
         self.requests.retain(|request| !request.answer.is_closed());
@@ -82,7 +86,11 @@ impl Waiting {
                 // Checked again, because the snapshot has taken time.
                 match addresses.leases.admit(&request.specs) {
                     Err(_) if request.deadline > begun => self.requests.push(request),
-                    lease => placed.push((lease.and_then(|()| snapshot.as_ref()?.place_all(&request.specs)), request)),
+                    Err(error) => placed.push((Err(error), request)),
+                    Ok(()) => {
+                        let snapshot = snapshot.as_ref().map_err(NetworkError::clone);
+                        placed.push((snapshot.and_then(|snapshot| snapshot.place_all(&request.specs)), request));
+                    }
                 }
             }
             take_all(addresses, placed, &snapshot.unwrap_or_default());
@@ -92,7 +100,7 @@ impl Waiting {
     }
 }
 
-type Placed = (Result<Vec<Address>, String>, Request);
+type Placed = (Result<Vec<Address>, NetworkError>, Request);
 
 fn take_all(addresses: &mut Addresses, mut groups: Vec<Placed>, snapshot: &Snapshot) {
     let all = |groups: &[Placed]| groups.iter().flat_map(|(places, _)| places).flatten().cloned().collect::<Vec<_>>();
@@ -101,7 +109,7 @@ fn take_all(addresses: &mut Addresses, mut groups: Vec<Placed>, snapshot: &Snaps
         pairs.for_each(|(spec, place)| addresses.hold(spec, Some(place.clone())));
     }
     if addresses.add(&all(&groups)).is_err() {
-        // Group by group, so that only the one with the fault fails.
+        // Retry group by group, so that only the faulty one fails.
         for (places, _) in &mut groups {
             *places = places.clone().and_then(|places| addresses.add(&places).map(|()| places));
         }

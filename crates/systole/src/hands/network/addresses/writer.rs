@@ -1,8 +1,8 @@
-//! Writes addresses into the kernel, many at a time. If the kernel refuses a lifetime, the address is held without one: a service
-//! without its address would be worse than an address that does not expire.
-//! Not here: which addresses (addresses.rs), for how long (leases.rs).
+//! Adds, renews and removes addresses in batches over netlink. If the kernel rejects a lifetime, the address becomes
+//! permanent, which is better than a service without its address.
 
 use crate::bridge::Level;
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel::{self, netlink};
 use crate::hands::network::reporter::Reporter;
 use crate::hands::work::{Report, Source};
@@ -16,14 +16,15 @@ use systole_sys::netlink::{Added, Address, FOREVER};
 
 /// The kernel may remove an address this much before the end of its lifetime.
 const EARLY: Duration = Duration::from_millis(20);
-/// The event of an expiry is read within this time after the renewal that came too late.
+/// The longest delay between a late renewal and reading the kernel's expiry event.
 const READ_WITHIN: Duration = Duration::from_secs(1);
 
+/// Writes addresses, and tracks which removals and expiries to expect.
 #[derive(Debug)]
 pub struct Writer {
     /// Removals by this program whose event has not come yet.
     pub removals: BTreeMap<IpAddr, u32>,
-    /// When the lifetime that the kernel has of each address ends, and when one was last renewed after its end.
+    /// For each address, the end of its kernel lifetime and the time of its last late renewal.
     ends: BTreeMap<IpAddr, (Instant, Option<Instant>)>,
     /// Addresses whose lifetime was refused, and the list of them that was reported last.
     fixed: BTreeMap<IpAddr, Fixed>,
@@ -34,12 +35,14 @@ pub struct Writer {
 }
 
 impl Writer {
+    /// Creates a writer that has written nothing yet.
     pub fn new(reporter: Reporter) -> Writer {
         let (removals, ends, fixed) = Default::default();
         Writer { removals, ends, fixed, reported: Vec::new(), longest_s: FOREVER, reporter }
     }
 
-    pub fn add(&mut self, places: &[Address], lifetime_s: Option<u32>) -> Result<(), String> {
+    /// Adds the addresses, or renews those that exist. Tries all, and returns the first error.
+    pub fn add(&mut self, places: &[Address], lifetime_s: Option<u32>) -> Result<(), NetworkError> {
         kernel::changed();
         let results = netlink(|netlink| Ok(netlink.add_addresses(places, lifetime_s.min(Some(self.longest_s)))))?;
         let (mut added, mut present) = (Ok(()), Vec::new());
@@ -48,15 +51,18 @@ impl Writer {
                 Ok(Added::New) => self.written(place.ip, lifetime_s.unwrap_or(FOREVER)),
                 Ok(Added::Already) => present.push(place.clone()),
                 Err(error) if lifetime_s.is_some() && self.fix(place, &error) => {}
-                Err(error) => added = added.and(Err(format!("cannot add {}/{}: {error}", place.ip, place.prefix))),
+                Err(error) => {
+                    added =
+                        added.and(Err(NetworkError::Add { ip: place.ip, prefix: place.prefix, error: error.into() }))
+                }
             }
         }
         // An address that was present already has another lifetime, or none.
         added.and(lifetime_s.map_or(Ok(()), |seconds| self.renew(&present, seconds)))
     }
 
-    /// Gives them a new lifetime. The kernel adds one that is gone.
-    pub fn renew(&mut self, places: &[Address], seconds: u32) -> Result<(), String> {
+    /// Sets a new lifetime on the addresses. The kernel re-adds any that are missing.
+    pub fn renew(&mut self, places: &[Address], seconds: u32) -> Result<(), NetworkError> {
         let mut renewed = Ok(());
         for (place, result) in places.iter().zip(refresh(places, seconds.min(self.longest_s))?) {
             match result {
@@ -65,23 +71,24 @@ impl Writer {
                     self.written(place.ip, seconds);
                 }
                 Err(error) if self.fixed.contains_key(&place.ip) || self.fix(place, &error) => {}
-                Err(error) => renewed = renewed.and(Err(cannot_keep(place, &error))),
+                Err(error) => renewed = renewed.and(Err(cannot_keep(place, error))),
             }
         }
         self.report();
         renewed
     }
 
-    pub fn remove(&mut self, places: &[Address]) -> Result<(), String> {
+    /// Removes the addresses, and records that their events are expected.
+    pub fn remove(&mut self, places: &[Address]) -> Result<(), NetworkError> {
         kernel::changed();
         for (place, result) in places.iter().zip(netlink(|netlink| Ok(netlink.remove_addresses(places)))?) {
-            result.map_err(|error| format!("cannot remove {}: {error}", place.ip))?;
+            result.map_err(|error| NetworkError::Remove { ip: place.ip, error: error.into() })?;
             *self.removals.entry(place.ip).or_default() += 1;
         }
         Ok(())
     }
 
-    /// The kernel says that an address is gone. Did this program remove it?
+    /// Whether a removal event was caused by Systole itself. Consumes one expected event.
     pub fn has_removed(&mut self, ip: IpAddr) -> bool {
         self.removals.get_mut(&ip).filter(|left| **left > 0).map(|left| *left -= 1).is_some()
     }
@@ -92,27 +99,27 @@ impl Writer {
         self.ends.extend((seconds != FOREVER).then(|| (ip, (now + Duration::from_secs(seconds.into()), late))));
     }
 
-    /// The kernel says that an address is gone. Was its lifetime over, because this program came too late?
+    /// Whether a removal event was caused by expiry, because the renewal came too late.
     pub fn has_expired(&mut self, ip: IpAddr) -> bool {
         let over = |(end, late): &(Instant, Option<Instant>)| {
             Instant::now() + EARLY >= *end || late.is_some_and(|at| at.elapsed() < READ_WITHIN)
         };
         let expired = self.ends.get(&ip).is_some_and(over);
         if !expired {
-            // Another program has ended that lifetime, so its end means nothing any more.
+            // Another program removed the address, so the recorded expiry no longer applies.
             self.ends.remove(&ip);
         }
         expired
     }
 
-    /// They are not held any more.
+    /// Clears the state of released addresses.
     pub fn forget(&mut self, ips: &BTreeSet<IpAddr>) {
         self.ends.retain(|ip, _| !ips.contains(ip));
         self.fixed.retain(|ip, _| !ips.contains(ip));
         self.report();
     }
 
-    /// Makes the address permanent if the error is a lasting refusal. True if that has helped.
+    /// Makes the address permanent if the error is not transient. Returns whether that succeeded.
     fn fix(&mut self, place: &Address, error: &io::Error) -> bool {
         let lasts =
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied | ErrorKind::Unsupported);
@@ -120,8 +127,8 @@ impl Writer {
         if helped && !self.fixed.contains_key(&place.ip) {
             let (address, interface) = (place.ip, kernel::interface_name(place.index));
             let text = format!(
-                "The kernel refuses a lifetime for {address} on {interface} ({error}), so it is held without one: it stays there \
-                 if this daemon hangs or is killed"
+                "The kernel rejects a lifetime for {address} on {interface} ({error}). The address is permanent \
+                 instead, and will not expire if this daemon hangs or is killed"
             );
             self.reporter.log(Level::Warn, text);
             self.fixed.insert(address, Fixed { address, interface, why: error.to_string() });
@@ -138,18 +145,18 @@ impl Writer {
     }
 }
 
-/// Lets them end after this many seconds. A refusal is an error.
-pub fn expire(places: &[Address], seconds: u32) -> Result<(), String> {
+/// Makes the addresses expire after `seconds`, without falling back to permanent ones.
+pub fn expire(places: &[Address], seconds: u32) -> Result<(), NetworkError> {
     let mut results = places.iter().zip(refresh(places, seconds)?);
-    results.try_for_each(|(place, result)| result.map_err(|error| cannot_keep(place, &error)))
+    results.try_for_each(|(place, result)| result.map_err(|error| cannot_keep(place, error)))
 }
 
-fn refresh(places: &[Address], seconds: u32) -> Result<Vec<io::Result<()>>, String> {
+fn refresh(places: &[Address], seconds: u32) -> Result<Vec<io::Result<()>>, NetworkError> {
     netlink(|netlink| Ok(netlink.refresh_addresses(places, seconds)))
 }
 
-fn cannot_keep(place: &Address, error: &io::Error) -> String {
-    format!("cannot keep {} beyond its lifetime: {error}", place.ip)
+fn cannot_keep(place: &Address, error: io::Error) -> NetworkError {
+    NetworkError::Renew { ip: place.ip, error: error.into() }
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
-//! After a planned move the old owner drains: it serves its open connections at addresses that no interface has any more.
-//! Not here: for how long (handover.rs), the packet filter (rules.rs).
+//! Lets the old active node serve its open connections after a switchover, through local routes for the addresses that
+//! it has released.
 
+use super::error::HandoverError;
 use super::rules::{ANSWERS, Side};
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel::netlink;
 use crate::hands::network::sockets::{Arrivals, PacketSocket};
 use crate::hands::task::Task;
@@ -9,12 +11,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_sys::probe::StandIn;
 
-/// `arp_announce`: the kernel asks for neighbours from an address of the interface, not from that of the waiting packet. Otherwise
-/// the client of each old connection would learn that the address is still here. IPv6 does so anyway.
+/// The `arp_announce` mode that sends ARP requests from an interface address, not from the packet's source. Otherwise
+/// clients of old connections would learn that the service address is still here. IPv6 always behaves this way.
 const OWN_ADDRESS: u32 = 2;
 
-/// To be called while the interfaces still have the addresses. The tasks answer neighbours for those of IPv6.
-pub fn begin(sides: &[Side]) -> Result<Vec<Task>, String> {
+/// Starts draining. Call this before removing the addresses. The returned tasks answer IPv6 neighbour solicitations.
+pub fn begin(sides: &[Side]) -> Result<Vec<Task>, HandoverError> {
     for side @ Side { interface, ips, .. } in sides {
         let routed = netlink(|netlink| {
             if !side.is_v6() {
@@ -22,11 +24,12 @@ pub fn begin(sides: &[Side]) -> Result<Vec<Task>, String> {
             }
             ips.iter().try_for_each(|ip| netlink.add_local_route(*ip, interface.index))
         });
-        routed.map_err(|why| format!("the kernel would not serve on without the address: {why}"))?;
+        routed.map_err(HandoverError::LocalRoute)?;
     }
     sides.iter().filter(|side| side.is_v6()).map(stand_in).collect()
 }
 
+/// Removes the local routes.
 pub fn end(sides: &[Side]) {
     for Side { interface, ips, .. } in sides {
         // A route that cannot be removed has gone with its interface, or is swept away at the next start.
@@ -35,10 +38,12 @@ pub fn end(sides: &[Side]) {
 }
 
 /// The kernel answers for an IPv6 address only while an interface has it. This answers until another machine claims it.
-fn stand_in(side: &Side) -> Result<Task, String> {
+fn stand_in(side: &Side) -> Result<Task, HandoverError> {
     let v6 = |ip: &IpAddr| if let IpAddr::V6(ip) = ip { Some(*ip) } else { None };
     let mut ips: BTreeSet<_> = side.ips.iter().filter_map(v6).collect();
-    let socket = PacketSocket::new(StandIn::on(&side.interface, &ips).map_err(|error| error.to_string())?);
+    let socket = StandIn::on(&side.interface, &ips)
+        .map(PacketSocket::new)
+        .map_err(|error| NetworkError::packet_socket(&side.interface.name, error))?;
     let end = tokio::time::Instant::now() + ANSWERS;
     Ok(Task::spawn(async move {
         let Ok(arrivals) = Arrivals::at(&*socket) else { return };

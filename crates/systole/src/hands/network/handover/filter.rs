@@ -1,16 +1,15 @@
-//! Our tables in the kernel's packet filter: finding and removing them without a program.
-//! Not here: the rules in them (rules.rs).
+//! Lists and removes Systole's nftables tables over netlink, without running `nft`.
 
 use crate::hands::network::kernel::netlink;
 use crate::hands::task::Locked;
 use std::io;
 use systole_sys::netlink::{Netlink, Tables};
 
-/// How the names of our tables begin.
+/// The name prefix of Systole's tables.
 pub const PREFIX: &str = "systole_";
 
-/// Two sockets, because a removal may wait for an `nft` that is ending. They are opened only when needed, since that loads the
-/// packet filter into the kernel. They stay open, since closing one takes long.
+/// Netlink sockets for nftables. There are two because a removal may block on an exiting `nft`. They are opened lazily,
+/// since that loads kernel modules, and stay open, since closing is slow.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     here: Locked<Option<Tables>>,
@@ -18,7 +17,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// Removes what a daemon left that was killed during a move. True if there was something.
+    /// Removes the routes and tables of an interrupted switchover. Returns whether there were any.
     pub fn sweep(&self, may_have_tables: bool) -> bool {
         let routes = netlink(Netlink::local_routes).unwrap_or_default();
         routes.iter().for_each(|(ip, index)| drop(netlink(|netlink| netlink.remove_local_route(*ip, *index))));
@@ -31,7 +30,7 @@ impl Filter {
         request(&self.here, |tables| tables.named(prefix)).unwrap_or_default()
     }
 
-    /// A table that cannot be removed loses its effect after a while.
+    /// Removes tables. Errors are ignored, because the rules expire by themselves.
     pub(super) fn remove(&self, names: &[String]) {
         names.iter().for_each(|name| drop(request(&self.here, |tables| tables.remove(name))));
     }

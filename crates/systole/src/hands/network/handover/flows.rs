@@ -1,9 +1,9 @@
-//! The TCP connections that this machine has at some of its addresses, as the kernel lists them.
-//! Not here: what follows from them.
+//! Lists the TCP connections to given local addresses, from /proc.
 
+use super::error::HandoverError;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// The lists of the network namespace of the reading thread; a socket for both families stands in the second.
+/// The socket tables of this thread's network namespace. Dual-stack sockets are in the second.
 const LISTS: [&str; 2] = ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"];
 
 /// States by the kernel's numbers (net/tcp_states.h).
@@ -11,6 +11,7 @@ const FIN_WAIT2: u8 = 5;
 /// TIME_WAIT, CLOSE and LISTEN.
 const NO_CONNECTION: [u8; 3] = [6, 7, 10];
 
+/// A TCP connection from a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Flow {
     pub client: SocketAddr,
@@ -20,8 +21,8 @@ pub struct Flow {
 }
 
 /// All connections of clients to `ips`.
-pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, String> {
-    // A busy server has a long list, and the kernel takes its time.
+pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, HandoverError> {
+    // Reading the tables is slow on a busy server, so use a blocking thread.
     let read = move || {
         let mut flows = Vec::new();
         for list in LISTS {
@@ -29,15 +30,15 @@ pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, String> {
                 Ok(text) => flows.extend(text.lines().filter_map(|line| flow(line, &ips))),
                 // A kernel without IPv6.
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => return Err(format!("{list}: {error}")),
+                Err(error) => return Err(HandoverError::ListConnections(error)),
             }
         }
         Ok(flows)
     };
-    tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+    tokio::task::spawn_blocking(read).await.map_err(|error| HandoverError::ListConnections(error.into()))?
 }
 
-/// `sl local_address rem_address st ...`; `None` for the headline and for everything that is not asked for.
+/// Parses a row `sl local_address rem_address st ...`. Returns `None` unless it is a connection to one of `ips`.
 fn flow(line: &str, ips: &[IpAddr]) -> Option<Flow> {
     let mut words = line.split_ascii_whitespace().skip(1);
     let (here, client) = (end(words.next()?)?, end(words.next()?)?);
@@ -46,13 +47,13 @@ fn flow(line: &str, ips: &[IpAddr]) -> Option<Flow> {
     ours.then_some(Flow { client, here, finished: state == FIN_WAIT2 })
 }
 
-/// Address and port in hexadecimal digits; the address as words in the byte order of the machine.
+/// Parses a hexadecimal `address:port`. The address consists of 32-bit words in native byte order.
 fn end(text: &str) -> Option<SocketAddr> {
     let (address, port) = text.split_once(':')?;
     let word = |at: usize| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     let ip = match address.len() {
         8 => Ipv4Addr::from(word(0)?).into(),
-        // An IPv4 address on a socket for both families is one.
+        // Convert the IPv4-mapped addresses of dual-stack sockets to IPv4.
         32 => {
             let octets = [word(0)?, word(8)?, word(16)?, word(24)?].concat();
             Ipv6Addr::from(<[u8; 16]>::try_from(octets).ok()?).to_canonical()
@@ -80,7 +81,7 @@ mod tests {
                 let listener = listener.unwrap();
                 let port = listener.local_addr().unwrap().port();
                 for at in wanted.into_iter().chain([Ipv4Addr::LOCALHOST.into()]) {
-                    // The other address listens at one of them only.
+                    // The first listener accepts only one of the addresses.
                     let Ok(client) = TcpStream::connect((at, port)) else { continue };
                     kept.push((listener.accept().unwrap().0, client));
                 }

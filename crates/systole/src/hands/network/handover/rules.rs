@@ -1,12 +1,12 @@
-//! The rules for the kernel's packet filter while a service moves, and the program that sets them.
-//! Not here: when, and for how long.
+//! Builds the nftables rules for a switchover and installs them with `nft`.
 //!
-//! All rules are in a table of our own, which is removed as a whole. If the daemon dies first, whatever could do harm ends by
-//! itself, because the elements of its set have a lifetime.
+//! All rules are in a dedicated table, which is removed as a whole. If the daemon dies first, the rules that could do
+//! harm stop matching, because their set elements time out.
 
+use super::error::HandoverError;
 use super::flows::Flow;
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::{Call, Turn, exit_words};
+use crate::hands::agent::process::{Call, CallError, Turn};
 use crate::hands::network::snapshot::Segment;
 use crate::hands::network::wire::{Mac, spell};
 use std::fmt::Write as _;
@@ -17,14 +17,14 @@ use systole_sys::netlink::Interface;
 
 /// How long packets of the other node's connections are forwarded to it.
 pub const FORWARDS: Duration = Duration::from_secs(60);
-/// The old owner answers for an address until another machine does, but no longer than this.
+/// The longest time for which the old active node answers ARP until another node takes the address.
 pub const ANSWERS: Duration = Duration::from_secs(10);
 /// New connections that can be recorded during a move. Each takes about 100 bytes.
 const FLOWS_MAX: u32 = 262_144;
-/// The program takes some milliseconds, or something is wrong.
+/// The timeout for `nft`, which normally takes milliseconds.
 const LIMIT: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(2);
-/// An argument of a program may have 128 KiB.
+/// The size of one argument, below the kernel's limit of 128 KiB.
 const ARGUMENT: usize = 100_000;
 /// Elements of a set in one line.
 const ELEMENTS: usize = 1_000;
@@ -39,10 +39,10 @@ pub struct Side {
 }
 
 impl Side {
-    /// One for each segment on an Ethernet.
-    pub fn all(segments: Vec<Segment>) -> Result<Vec<Side>, String> {
+    /// Creates one entry for each Ethernet segment.
+    pub fn all(segments: Vec<Segment>) -> Result<Vec<Side>, HandoverError> {
         let side = |Segment { interface, ips, .. }| match interface.name.contains(['"', '\\']) {
-            true => Err(format!("the interface {} has a name that nft does not understand", interface.name)),
+            true => Err(HandoverError::InterfaceName(interface.name)),
             false => Ok(Side { interface, other: None, ips }),
         };
         segments.into_iter().filter(|segment| segment.interface.is_ethernet()).map(side).collect()
@@ -52,16 +52,18 @@ impl Side {
         listed(self.ips.iter().map(IpAddr::to_string))
     }
 
+    /// Whether the addresses are IPv6.
     pub fn is_v6(&self) -> bool {
         self.ips.iter().any(IpAddr::is_ipv6)
     }
 
+    /// Whether both have the same interface and address family.
     pub fn is_like(&self, other: &Side) -> bool {
         (self.interface.index, self.is_v6()) == (other.interface.index, other.is_v6())
     }
 }
 
-/// How the packet filter speaks of a family of addresses, and what our sets for it are called.
+/// The nftables keywords and our set names for an address family.
 struct Family {
     ip: &'static str,
     kind: &'static str,
@@ -81,7 +83,8 @@ fn listed(all: impl Iterator<Item = String>) -> String {
     all.collect::<Vec<_>>().join(", ")
 }
 
-/// Makes the table, and records each new connection to this node. A switch may flood the port with packets for others.
+/// Returns rules that create the table and record each new connection. They match only frames for this host, because a
+/// switch may flood the port with others.
 pub fn recording(table: &str, sides: &[Side]) -> String {
     let mut text = empty(table);
     for (at, side) in sides.iter().enumerate() {
@@ -98,8 +101,8 @@ pub fn recording(table: &str, sides: &[Side]) -> String {
     text
 }
 
-/// Forwards to the other node what belongs to no connection of this one. `flows` are older than the recording. A packet that the
-/// other node has forwarded stays here, so none goes round in circles.
+/// Returns rules that forward packets of unknown connections to the peer. `flows` are the local connections that
+/// predate the recording. Packets from the peer are never sent back, which prevents loops.
 pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
     let lasting = |side: &Side| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARDS.as_secs())));
     let mut text = String::new();
@@ -131,8 +134,8 @@ pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
     text
 }
 
-/// The old owner answers ARP until it hears that another machine has the addresses, so that no client waits. After that it never
-/// answers again. For IPv6 see draining.rs.
+/// Returns rules that let the old active node answer ARP until another node announces the addresses, so that no client
+/// waits. See draining.rs for IPv6.
 pub fn answering(table: &str, sides: &[Side]) -> String {
     let mut text = format!(
         "add set netdev {table} answers {{ type ipv4_addr; flags timeout; }}\n\
@@ -154,44 +157,47 @@ pub fn answering(table: &str, sides: &[Side]) -> String {
     text
 }
 
+/// Returns the command that creates an empty table.
 pub fn empty(table: &str) -> String {
     format!("add table netdev {table}\n")
 }
 
-/// Removes a table, also if it is gone: the site's firewall may have flushed everything.
+/// Returns commands that remove a table even if it is missing, as after a firewall's flush.
 pub fn without(table: &str) -> String {
     format!("add table netdev {table}\ndelete table netdev {table}\n")
 }
 
-/// The program, where it is usually found.
-fn program() -> Result<PathBuf, String> {
+/// Finds `nft` in the standard directories.
+fn program() -> Result<PathBuf, HandoverError> {
     let found = PATH.split(':').map(|directory| Path::new(directory).join("nft")).find(|path| path.exists());
-    found.ok_or_else(|| "the program nft is missing (install the package nftables)".to_owned())
+    found.ok_or(HandoverError::NftMissing)
 }
 
-/// Would the kernel take such rules? Changes nothing.
-pub fn possible() -> Result<(), String> {
+/// Checks that the kernel would accept the rules, without installing them.
+pub fn possible() -> Result<(), HandoverError> {
     let program = program()?;
     if !rustix::process::geteuid().is_root() {
-        return Err("or not; root is told which (`sudo systole check`)".to_owned());
+        return Err(HandoverError::NeedsRoot);
     }
     let interface = Interface { name: "lo".to_owned(), mac: Some([2, 0, 0, 0, 0, 1]), ..Interface::default() };
     let side = |ip| Side { other: interface.mac, interface: interface.clone(), ips: vec![ip] };
     let sides = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(side);
     let table = "systole_check";
     let text = [recording(table, &sides), forwarding(table, &sides, &[]), answering(table, &sides)].concat();
-    let done =
-        std::process::Command::new(program).args(["--check", &text]).output().map_err(|e| format!("nft: {e}"))?;
+    let done = std::process::Command::new(program)
+        .args(["--check", &text])
+        .output()
+        .map_err(|error| CallError::Spawn { program: "nft".to_owned(), error })?;
     if done.status.success() {
         return Ok(());
     }
     let said = String::from_utf8_lossy(&done.stderr);
-    Err(format!("the kernel refuses the rules for it: {}", said.lines().next().unwrap_or_default()))
+    Err(HandoverError::RulesRejected { output: said.lines().next().unwrap_or_default().to_owned() })
 }
 
-/// Has the kernel take all of it at once, or nothing. `done`: does the kernel have it? The program itself ends later: it waits
-/// until every processor has forgotten what was there before. `turn` is its own until then.
-pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(), String> {
+/// Installs the rules atomically. Returns as soon as `done` sees them in the kernel, because `nft` exits only after an
+/// RCU grace period. `turn` stays locked until it has exited.
+pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(), HandoverError> {
     let mut run = std::pin::pin!(Call::plain(program()?, arguments(text), LIMIT).run(turn));
     let ended = loop {
         tokio::select! {
@@ -201,12 +207,12 @@ pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(),
     };
     match ended {
         Ok(done) if done.status.success() => Ok(()),
-        Ok(done) => Err(format!("nft ended with {}{}", exit_words(done.status), done.output.said())),
-        Err(error) => Err(error.to_string()),
+        Ok(done) => Err(done.failure("nft").into()),
+        Err(error) => Err(error.into()),
     }
 }
 
-/// The program puts its arguments together again.
+/// Splits the rules into arguments, which `nft` concatenates.
 fn arguments(text: &str) -> Vec<String> {
     let mut all = vec![String::new()];
     for line in text.split_inclusive('\n') {

@@ -1,4 +1,4 @@
-//! Tests of `handover` on one node; two of them are in tests/daemons/moves.rs.
+//! Single-node tests of connection draining. See tests/daemons/moves.rs for a pair.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::testing::{Bench, Stage, address, cable, in_private_network, ip};
 use crate::hands::work::Work;
@@ -19,7 +19,7 @@ fn routes() -> String {
     ip("route show table local proto 115") + &ip("-6 route show table local proto 115")
 }
 
-/// Both of them, or neither.
+/// Whether the service addresses are present. Asserts that both families agree.
 fn is_here() -> bool {
     let all = ip("-o addr show dev left");
     let here = MOVED.map(|ip| all.contains(ip));
@@ -33,7 +33,7 @@ fn group(stage: &Stage) -> Vec<Resource> {
     vec![address("IPaddr2::10.9.0.7/24/left"), address("IPv6addr::fd09::7/64/left"), web]
 }
 
-/// An owner that has given its address away to a living node.
+/// Returns a node that is draining after a switchover to its peer.
 async fn given(stage: &Stage) -> Bench {
     let mut bench = Bench::one_of_two(vec![group(stage)], false);
     bench.executor.inspect_all().await;
@@ -58,7 +58,7 @@ fn who_gave_an_address_away_and_takes_it_in_an_emergency_has_nothing_in_its_way(
         let mut bench = given(&stage).await;
         assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
         assert_eq!((is_here(), routes().as_str(), tables().as_str()), (true, "", ""));
-        // Nor in that of a plain release.
+        // A plain release leaves no rules either.
         assert_eq!(bench.work(0, JobKind::Yield).await, Outcome::Done);
         assert_eq!((is_here(), routes().as_str(), tables().as_str()), (false, "", ""));
     });
@@ -69,7 +69,7 @@ fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
     in_private_network(|| async {
         cable();
         let stage = Stage::new();
-        // Its tasks end with it, and nobody cleans up.
+        // Dropping the executor cancels its tasks without cleaning up.
         drop(given(&stage).await);
         assert!(!routes().is_empty() && !tables().is_empty());
         let other = Command::new("nft").arg("add table netdev site").status().unwrap();
@@ -77,7 +77,7 @@ fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
         let mut bench = Bench::one_of_two(vec![group(&stage)], false);
         bench.executor.inspect_all().await;
         assert_eq!((routes().as_str(), tables().trim()), ("", "table netdev site"));
-        bench.note("left of a move that a killed daemon had begun").await;
+        bench.note("Removed the rules and routes of an interrupted switchover").await;
     });
 }
 
@@ -92,6 +92,6 @@ fn who_takes_an_address_that_nobody_serves_on_says_what_is_lost() {
         bench.begin_with(0, JobKind::Start, Some("beta"));
         assert_eq!(bench.next_done().await.1, Outcome::Done);
         assert_eq!((is_here(), tables().as_str()), (true, ""));
-        bench.note("connections that were open on beta are lost in this move: beta does not serve on").await;
+        bench.note("the switchover from beta drops open connections: beta is not draining").await;
     });
 }

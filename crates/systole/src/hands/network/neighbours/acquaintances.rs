@@ -1,5 +1,4 @@
-//! The hosts of one network. The list is bounded, and much the same on each node there, because all nodes hear the same
-//! broadcasts. Not here: sockets.
+//! A bounded list of the hosts on one network. It is nearly the same on all nodes, which receive the same broadcasts.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,25 +7,25 @@ use systole_core::Outsider;
 
 /// A host is forgotten after this much silence.
 const HOUR: Duration = Duration::from_secs(3600);
-/// A host that has answered is asked again after this time.
+/// A host that has replied is probed again after this time.
 const RENEW: Duration = Duration::from_secs(1200);
 const KEPT: usize = 64;
-/// Hosts that are asked beside the router. They are more than are told to heart, because some may be nodes of the cluster.
+/// The number of hosts to probe besides the router. More are probed than reported, because some may be cluster nodes.
 const ASKED: usize = 6;
 const TOLD: usize = 4;
-/// A host that misses this many questions is not asked again.
+/// A host that misses this many probes is not probed again.
 const TRIES: u32 = 3;
 
 #[derive(Debug, Clone, Copy)]
 struct Host {
     heard: Instant,
     answered: Option<Instant>,
-    /// The newest question has no answer yet.
+    /// Whether the latest probe is unanswered.
     open: bool,
     missed: u32,
 }
 
-/// By the digest of their addresses, so that two nodes choose the same ones.
+/// The known hosts, ordered by a hash of their address so that all nodes choose the same ones.
 #[derive(Debug, Default)]
 pub struct Acquaintances {
     hosts: BTreeMap<(u32, IpAddr), Host>,
@@ -34,12 +33,13 @@ pub struct Acquaintances {
 }
 
 impl Acquaintances {
+    /// Sets the router, which is always chosen first.
     pub fn set_router(&mut self, router: Option<IpAddr>, now: Instant) {
         self.router = router;
         router.into_iter().for_each(|ip| self.hear(ip, false, now));
     }
 
-    /// The host has sent a frame. `answer`: it was no question.
+    /// Records a frame from a host. `answer` is true for a reply, and false for a request.
     pub fn hear(&mut self, ip: IpAddr, answer: bool, now: Instant) {
         let new = Host { heard: now, answered: None, open: false, missed: 0 };
         let host = self.hosts.entry((digest(ip), ip)).or_insert(new);
@@ -54,13 +54,14 @@ impl Acquaintances {
         }
     }
 
+    /// Records that a probe was sent to a host.
     pub fn asked(&mut self, ip: IpAddr) {
         if let Some(host) = self.hosts.get_mut(&(digest(ip), ip)) {
             host.open = true;
         }
     }
 
-    /// The hosts that are due for a question, so that some are known to answer when it matters.
+    /// Returns the hosts that are due for a probe, so that some are known to respond when a failure occurs.
     pub fn take_stale(&mut self, now: Instant) -> Vec<IpAddr> {
         self.hosts.retain(|_, host| now.duration_since(host.heard) < HOUR);
         self.hosts.values_mut().filter(|host| host.open).for_each(|host| host.missed = host.missed.saturating_add(1));
@@ -69,7 +70,7 @@ impl Acquaintances {
         chosen.into_iter().filter(|(_, host)| due(host)).map(|(ip, _)| ip).collect()
     }
 
-    /// The router, and the first of those who have answered within the hour.
+    /// Returns the router and the first few hosts that have replied within an hour and pass the filter `strange`.
     pub fn answering(&self, now: Instant, strange: impl Fn(IpAddr) -> bool) -> Vec<Outsider> {
         let lately = |host: &Host| host.answered.is_some_and(|at| now.duration_since(at) < HOUR);
         let chosen = self.chosen(TOLD, |host, ip| lately(host) && strange(ip));
@@ -82,7 +83,7 @@ impl Acquaintances {
         chosen.into_iter().map(told).collect()
     }
 
-    /// The hosts that were heard lately, the router first.
+    /// Returns the recently seen hosts, the router first.
     pub fn heard(&self) -> Vec<IpAddr> {
         self.chosen(KEPT, |_, _| true).into_iter().map(|(ip, _)| ip).collect()
     }
@@ -94,7 +95,7 @@ impl Acquaintances {
     }
 }
 
-/// FNV-1a, the same everywhere.
+/// Hashes an address with FNV-1a, which gives the same result on every node.
 fn digest(ip: IpAddr) -> u32 {
     let mix = |sum: u32, byte: &u8| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
     match ip {

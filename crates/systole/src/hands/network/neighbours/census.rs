@@ -1,6 +1,5 @@
-//! Which hosts live on the networks that carry beats. A socket on each hears who asks for whom. No task waits at it: frames lie in
-//! the kernel's bounded queue until the next look.
-//! Not here: when to look and ask (neighbours.rs), whom (acquaintances.rs).
+//! Discovers hosts on the heartbeat networks from their ARP traffic. No task waits on the sockets: frames stay in the
+//! kernel's bounded queue until the next round.
 
 use super::acquaintances::Acquaintances;
 use crate::hands::network::kernel;
@@ -15,13 +14,14 @@ use systole_config::Configuration;
 use systole_core::Outsider;
 use systole_sys::netlink::{AddressOn, Interface};
 
-/// The router is asked in every round, any other host in one of this many. Ports that count ARP frames allow few.
+/// The router is probed in every round, other hosts once in this many, because switches rate-limit ARP.
 const ROUNDS: usize = 7;
 
+/// The known hosts on each heartbeat interface.
 #[derive(Debug)]
 pub struct Census {
     pub services: BTreeSet<IpAddr>,
-    /// Names of the interfaces that carry beats.
+    /// The names of the heartbeat interfaces.
     devices: BTreeSet<String>,
     lans: BTreeMap<String, Lan>,
 }
@@ -33,6 +33,7 @@ struct Lan {
 }
 
 impl Census {
+    /// Starts without sockets, which `update` opens.
     pub fn new(configuration: &Configuration) -> Census {
         Census {
             services: configuration.service_addresses().into_iter().collect(),
@@ -41,7 +42,7 @@ impl Census {
         }
     }
 
-    /// The interfaces that carry beats, and on which neighbours can be asked.
+    /// Returns the heartbeat interfaces on which ARP probes can be sent.
     pub fn interfaces<'a>(&self, snapshot: &'a Snapshot) -> impl Iterator<Item = &'a Interface> {
         snapshot.interfaces.iter().filter(|i| i.up && i.carrier && i.is_ethernet() && self.devices.contains(&i.name))
     }
@@ -51,7 +52,7 @@ impl Census {
         snapshot.own(index, |ip| self.services.contains(ip)).find(|on| on.network_contains(host))
     }
 
-    /// Where a machine with these addresses is a neighbour on one interface and in one family, and our own address there.
+    /// Returns those `addresses` of one family that are directly reachable on an interface, and our source address.
     pub fn segment(
         &self,
         snapshot: &Snapshot,
@@ -66,12 +67,12 @@ impl Census {
         Some((Segment { interface: on.clone(), first, prefix: own.prefix, ips: theirs.collect() }, own.ip))
     }
 
-    /// Is it another machine's own address, of that family?
+    /// Whether `ip` is of the given family, and neither local nor a service address.
     pub fn is_host(&self, snapshot: &Snapshot, v6: bool, ip: IpAddr) -> bool {
         ip.is_ipv6() == v6 && !self.services.contains(&ip) && !snapshot.has_ip(ip)
     }
 
-    /// The hosts that were heard on an interface, the router first.
+    /// Returns the hosts seen on an interface, the router first.
     pub fn hosts(&self, interface: &str) -> Vec<IpAddr> {
         self.lans.get(interface).map(|lan| lan.hosts.heard()).unwrap_or_default()
     }
@@ -82,7 +83,7 @@ impl Census {
         self.lans.get(interface).map(of).unwrap_or_default()
     }
 
-    /// Has any machine answered on that segment lately, apart from the one with its addresses?
+    /// Whether a host other than the segment's peer has recently replied on that network.
     pub fn knows_third_machine(&mut self, Segment { interface, first, ips, .. }: &Segment) -> bool {
         self.listen();
         let is_third =
@@ -90,7 +91,7 @@ impl Census {
         !self.outsiders(&interface.name, ips).is_empty() || kernel::neighbours(interface.index).iter().any(is_third)
     }
 
-    /// Asks the outsiders whose turn it is.
+    /// Probes the hosts outside the cluster that are due in this round.
     pub fn ask(&mut self, interface: &str, nodes: &[IpAddr], round: usize) {
         let (router, others): (Vec<_>, Vec<_>) = self.outsiders(interface, nodes).into_iter().partition(|o| o.router);
         let due = router.iter().chain(others.get(round % ROUNDS)).filter_map(|host| host.address.parse().ok());
@@ -99,6 +100,7 @@ impl Census {
         }
     }
 
+    /// Reads the queued frames and records their senders.
     pub fn listen(&mut self) {
         for Lan { asker, hosts } in self.lans.values_mut() {
             for heard in asker.claims() {
@@ -109,13 +111,13 @@ impl Census {
         }
     }
 
-    /// Follows changes of the interfaces, and asks the hosts that are new or were not asked for long.
+    /// Refreshes the interfaces, and probes the hosts that are new or have not been probed recently.
     pub fn update(&mut self) {
         let Ok(snapshot) = kernel::snapshot() else { return };
         let mut before = std::mem::take(&mut self.lans);
         let update = |on: &Interface| Some((on.name.clone(), self.updated(before.remove(&on.name), on, &snapshot)?));
         self.lans = self.interfaces(&snapshot).filter_map(update).collect();
-        // When the carrier returns, the known hosts show whether the port passes frames.
+        // Keep interfaces without carrier: when it returns, their known hosts show whether the port forwards frames.
         let exists = |(_, lan): &(String, Lan)| snapshot.interface(lan.asker.segment.interface.index).is_some();
         self.lans.extend(before.into_iter().filter(exists));
     }

@@ -1,6 +1,5 @@
-//! Is a silent machine alive? Its kernel answers for its own addresses, whatever its daemon does. A witness is asked too, because
-//! silence proves nothing if nobody at all answers.
-//! Not here: when a machine is examined, and what follows (core).
+//! Checks by ARP whether a silent peer's host is up. Its kernel replies even if its daemon is dead. A reference host is
+//! probed too, because silence proves nothing if no host replies.
 
 use super::census::Census;
 use crate::hands::network::kernel;
@@ -18,31 +17,31 @@ use systole_core::Pulse;
 use systole_sys::netlink::Interface;
 use tokio::time::Instant;
 
-/// More turns would each wait for a busy processor.
+/// The number of probe rounds. Each additional one would add scheduling delay on a busy node.
 const TURNS: u32 = 4;
-/// A turn in which the ARP rate limit has withheld a question proves nothing, so it is repeated. The limit counts one second.
+/// How long rounds are repeated if the ARP rate limit suppressed a probe. The limit's window is one second.
 const REPEATED_FOR: Duration = Duration::from_secs(1);
-/// Neighbours that are tried as witness. One is enough.
+/// The number of neighbours that are tried as the reference host. One is enough.
 const WITNESSES: usize = 3;
-/// A witness must answer within its turn this often in a row: on a slow network the machine's answer may still be on its way.
-/// The machine is asked as often, so that one lost frame decides nothing.
+/// The reference host must reply in time in this many consecutive rounds, or the peer's reply might just be slow. The
+/// peer is probed as often, so that one lost frame decides nothing.
 const IN_A_ROW: u32 = 2;
 
 /// The examination on one segment.
 struct Examination {
     asker: Asker,
-    /// The first one is asked.
+    /// Candidates for the reference host. The first one is probed.
     witnesses: Vec<IpAddr>,
     answers_in_a_row: u32,
     /// Machines that have answered for the addresses.
     answered: BTreeSet<Mac>,
     decoys_asked: bool,
     turns_asked: u32,
-    /// The rate limit has withheld the question to the witness in this turn.
+    /// Whether the rate limit suppressed this round's probe of the reference host.
     witness_withheld: bool,
 }
 
-/// Asks at once, and several times within `span`. An answer counts at the end, when its sender has proved to be no proxy.
+/// Probes several times within `span`. A reply counts only at the end, once proxy ARP is ruled out.
 pub async fn examine(census: &Locked<Census>, addresses: &[IpAddr], span: Duration) -> Pulse {
     let mut all = open(&mut census.lock(), addresses);
     let (mut turns, begun) = (0, Instant::now());
@@ -65,7 +64,7 @@ pub async fn examine(census: &Locked<Census>, addresses: &[IpAddr], span: Durati
     }
 }
 
-/// One for each interface and family in which the machine is a neighbour.
+/// Opens a check for each interface and address family in which the peer is a neighbour.
 fn open(census: &mut Census, addresses: &[IpAddr]) -> Vec<Examination> {
     let snapshot = kernel::snapshot().unwrap_or_default();
     census.listen();
@@ -95,13 +94,13 @@ impl Examination {
         })
     }
 
-    /// `Sent::Withheld` if a question that the result needs could not leave.
+    /// Sends one round of probes. Returns `Sent::Withheld` if the rate limit suppressed an essential one.
     fn ask(&mut self) -> Sent {
         let ask = |ip: &IpAddr, need| self.asker.ask(*ip, need) == Ok(Sent::Yes);
         let needs = once(if self.turns_asked < IN_A_ROW { Need::Normal } else { Need::Low }).chain(repeat(Need::Low));
         let sent = self.asker.segment.ips.iter().zip(needs).filter(|(ip, need)| ask(ip, *need)).count();
         self.turns_asked += u32::from(sent > 0);
-        let witness = self.witnesses.first().filter(|_| !self.is_witnessed());
+        let witness = if self.is_witnessed() { None } else { self.witnesses.first() };
         self.witness_withheld = witness.is_some_and(|ip| self.asker.ask(*ip, Need::Normal) == Ok(Sent::Withheld));
         if !self.answered.is_empty() && !self.decoys_asked {
             self.decoys_asked = self.asker.decoys.iter().filter(|ip| ask(ip, Need::Normal)).count() >= PROXY_AT;
@@ -113,7 +112,7 @@ impl Examination {
         let claims = self.asker.claims();
         self.answered.extend(claims.iter().filter(|one| self.asker.segment.ips.contains(&one.ip)).map(|one| one.mac));
         let Some(witness) = self.witnesses.first() else { return };
-        // A question of the witness does not show that it hears this node.
+        // Only a reply shows that the reference host receives this node's frames.
         if claims.iter().any(|claim| claim.ip == *witness && claim.wants.is_none()) {
             self.answers_in_a_row += 1;
         } else if !self.is_witnessed() && !self.witness_withheld {

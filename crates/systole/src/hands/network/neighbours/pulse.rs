@@ -1,5 +1,5 @@
-//! Takes the pulse of a peer's machine, on each network on which it is a neighbour.
-//! Not here: the pace (`Pulser` of the core), what a missing pulse means (core).
+//! The host probe for fast failure detection: continuously pings a peer on each shared network, or uses ARP. The core
+//! sets the timing and interprets the results.
 
 use super::census::Census;
 use crate::bridge::ToHeart;
@@ -17,22 +17,23 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// After this many unanswered rounds the sockets are opened again: an interface or an address may have changed.
 const REOPEN: u32 = 50;
-/// In one of this many rounds it is looked up whether an examination would find a witness.
+/// Once in this many rounds, check whether a third host is available as a reference.
 const NEIGHBOURS_EVERY: u16 = 25;
-/// Echo replies that are read in one round. A flood must not hold hands up.
+/// The most echo replies that are read in one round, so that a flood cannot block the process.
 const BURST: usize = 64;
 
-/// The machine on one segment.
+/// The peer's host on one segment.
 struct Target {
     asker: Asker,
-    /// Nothing over IPv6.
+    /// The ICMP socket, or `None` for IPv6.
     echo: Option<Echo>,
-    /// Its addresses that have echoed since the last question. The kernel is told of them. Otherwise it checks the hardware
-    /// address twice a minute, and if those frames are lost it holds back pings and unicast beats together for a second.
+    /// The addresses that replied to the last ping, which the next ping confirms to the kernel. Otherwise the kernel
+    /// revalidates the MAC address twice a minute, and if those frames are lost it delays both pings and unicast
+    /// heartbeats for a second.
     echoed: Vec<Ipv4Addr>,
 }
 
-/// Tells heart of each change, until the task is dropped.
+/// Probes the peer and reports each change to the heart process, until the task is dropped.
 pub async fn take(
     census: Locked<Census>,
     node: NodeName,
@@ -84,7 +85,7 @@ fn open(census: &Census, links: &[LinkName], addresses: &[IpAddr]) -> Vec<Target
         let mut asker = Asker::open(&snapshot, segment, |ip| census.services.contains(ip)).ok()?;
         asker.source = Some(source);
         let _ = asker.hear_only(&[]);
-        // Other pings of hands have the process id itself.
+        // Invert the pid, because other pings of this process use it as their id.
         let id = !(std::process::id() & 0xffff) as u16;
         let echo = if let IpAddr::V4(source) = source { Echo::open_at(id, source).ok() } else { None };
         Some(Target { asker, echo, echoed: Vec::new() })
@@ -92,21 +93,21 @@ fn open(census: &Census, links: &[LinkName], addresses: &[IpAddr]) -> Vec<Target
     census.interfaces(&snapshot).filter(|on| links.iter().any(|link| *link.0 == on.name)).filter_map(target).collect()
 }
 
-/// The port has had its ARP frames for this second, so the round proves nothing.
+/// The ARP rate limit suppressed the probe, so the round proves nothing.
 struct Withheld;
 
 impl Target {
-    /// `ping`: its sequence number, if one is to be sent. A question that cannot be sent counts as unanswered.
+    /// Sends a ping with the sequence number `ping`, an ARP request, or both. A send error counts as no reply.
     fn ask(&mut self, ping: Option<u16>, arp: bool) -> Result<(), Withheld> {
         if arp {
-            // Replies to earlier questions of this kernel may have waited here for hours.
+            // Discard queued replies to the kernel's own requests, which may be hours old.
             self.asker.claims();
         }
         let mut sent = Ok(());
         for ip in &self.asker.segment.ips {
             if let (IpAddr::V4(ip), Some(echo), Some(sequence)) = (ip, &mut self.echo, ping) {
                 let send = if self.echoed.contains(ip) { Echo::send_again } else { Echo::send };
-                let _ = send(echo, *ip, sequence, b"systole pulse");
+                let _ = send(echo, *ip, sequence, b"systole probe");
             }
             if (arp || ip.is_ipv6()) && self.asker.ask(*ip, Need::Normal) == Ok(Sent::Withheld) {
                 sent = Err(Withheld);

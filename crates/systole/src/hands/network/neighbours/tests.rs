@@ -1,4 +1,4 @@
-//! Neighbours on a cable of a private network whose other end has many addresses.
+//! Tests of neighbour probes over a veth pair whose far end has several addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -10,7 +10,7 @@ use systole_core::{Echo, Input, Outsider, Protocol, Pulse, Reply};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 const SPAN: Duration = Duration::from_millis(200);
-/// Switches drop what is said by somebody else's port.
+/// Drops all frames at the far end, like a blocked switch port.
 const SILENT: &str = "nft 'add table netdev port; add chain netdev port in { type filter hook ingress device right priority 0; \
                       policy drop; }'";
 
@@ -29,7 +29,7 @@ async fn pulse(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, a
     }
 }
 
-/// After many questions in a second there is no room for those of another examination.
+/// Checks a host after waiting for the ARP rate limit to recover.
 async fn examined(neighbours: &Neighbours, said: &mut UnboundedReceiver<ToHeart>, address: &str) -> Pulse {
     tokio::time::sleep(Duration::from_secs(1)).await;
     pulse(neighbours, said, &[address]).await
@@ -97,7 +97,7 @@ fn who_answers_for_everybody_is_not_the_machine() {
         cable();
         let _time = VirtualTime::start();
         let far = Far::with(&["10.9.0.3/24"]);
-        // All but the address that asks: from its own nobody takes a question.
+        // Answer for every address but the prober's, because the kernel ignores requests from a local address.
         far.run("for net in 2/31 4/30 8/29 16/28 32/27 64/26 128/25; do ip route add local 10.9.0.$net dev lo; done");
         let (neighbours, mut said) = neighbours();
         ip("neigh replace 10.9.0.3 lladdr 02:00:00:00:00:03 dev left nud stale");
@@ -126,7 +126,7 @@ fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
         far.run(SILENT);
         while outside(&mut said).await.iter().any(|host| host.answers) {}
         assert_eq!(outside(&mut said).await.len(), 1, "it is still known");
-        // Somebody who speaks in a full room is asked as well.
+        // Hosts are reported again once the port forwards frames.
         neighbours.look_on(vec![], vec![]);
         far.run("nft delete table netdev port");
         neighbours.look_on(vec!["left".into()], vec![]);

@@ -1,6 +1,6 @@
-//! The questions of one probe on one segment, turn by turn, and what their answers mean.
-//! Not here: the time between the turns, the result for the whole group (probe.rs).
+//! The rounds of an ARP probe on one segment, and the interpretation of the replies.
 
+use crate::hands::network::error::{AddressProbeError, NetworkError};
 use crate::hands::network::kernel;
 use crate::hands::network::snapshot::{Segment, Snapshot, v4};
 use crate::hands::network::wire::asker::{Asker, Sent};
@@ -11,11 +11,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use systole_sys::probe::Heard;
 use tokio::task::JoinSet;
 
+/// The number of rounds in an unanswered probe.
 pub const TURNS: u32 = 3;
-/// In this turn one question leaves however busy the port is. So two nodes that probe for the same group hear each other, also if
-/// they did not begin in the same moment.
+/// The round in which one request bypasses the rate limit. Two nodes that probe for the same group then see each other,
+/// even if they started at different times.
 const SURE_TURN: u32 = 1;
-/// Neighbours that are pinged in search of a witness.
+/// The number of neighbours that are pinged to find a reference host.
 const PINGED: usize = 3;
 
 /// A machine that has answered for an address.
@@ -27,27 +28,29 @@ pub struct Holder {
 
 impl std::fmt::Display for Holder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the machine {}", spell(self.mac))
+        write!(f, "host {}", spell(self.mac))
     }
 }
 
-/// A neighbour that answers pings. If it does not answer a question too, the network drops questions and silence proves nothing.
+/// A reference host that answers pings. If it does not answer ARP too, the network drops ARP requests and an unanswered
+/// probe proves nothing.
 #[derive(Debug)]
 enum Witness {
-    /// Without a living neighbour, as on a cable between two machines, silence counts as it is.
+    /// No neighbour has answered a ping. If none does, as on a direct link, an unanswered probe is trusted.
     Sought(JoinSet<Option<Ipv4Addr>>),
     Found(IpAddr),
     Asked(IpAddr),
     Answered,
 }
 
+/// A running probe on one segment.
 #[derive(Debug)]
 pub struct Questions {
     pub holder: Option<Holder>,
-    /// A question for one of the addresses has left the machine.
+    /// Whether a request for any of the addresses was sent.
     pub any_sent: bool,
     asker: Asker,
-    /// Position of the address that is asked for next.
+    /// The index of the next address to probe.
     next: usize,
     decoys_asked: bool,
     witness: Witness,
@@ -56,9 +59,12 @@ pub struct Questions {
 }
 
 impl Questions {
-    pub fn open(snapshot: &Snapshot, segment: Segment, services: &BTreeSet<IpAddr>) -> Result<Questions, String> {
+    /// Opens the socket, and starts pinging neighbours to find a reference host.
+    pub fn open(snapshot: &Snapshot, segment: Segment, services: &BTreeSet<IpAddr>) -> Result<Questions, NetworkError> {
         let present = segment.ips.iter().copied().filter(|ip| snapshot.has_ip(*ip)).collect();
-        let mut asker = Asker::open(snapshot, segment, |ip| services.contains(ip)).map_err(|e| e.to_string())?;
+        let interface = segment.interface.name.clone();
+        let mut asker = Asker::open(snapshot, segment, |ip| services.contains(ip))
+            .map_err(|error| NetworkError::packet_socket(&interface, error))?;
         asker.for_takeover = true;
         let mut pings = JoinSet::new();
         if let Some(IpAddr::V4(from)) = asker.source {
@@ -71,16 +77,18 @@ impl Questions {
         Ok(Questions { holder: None, any_sent: false, asker, next: 0, decoys_asked: false, witness, present })
     }
 
+    /// Reserves ARP frames for this failover. IPv6 is not rate limited.
     pub fn needed(&self) -> Option<Needed> {
         let Segment { interface, first, ips, .. } = &self.asker.segment;
         first.is_ipv4().then(|| Needed::on(interface.index, ips.len()))
     }
 
-    /// Decoys are asked for in the first turn, because proxies take their time, and again after an answer.
-    pub fn ask(&mut self, turn: u32) -> Result<(), String> {
+    /// Sends the requests of one round. Decoys are probed in the first, because proxies reply slowly, and after a
+    /// reply.
+    pub fn ask(&mut self, turn: u32) -> Result<(), NetworkError> {
         if let Some(holder) = self.holder {
             self.ask_decoys(match turn {
-                // On a busy port once is enough, unless the holder has answered for one of them.
+                // Repeating the decoys is optional, unless the host has answered for one of them.
                 _ if self.decoys_asked && self.asker.suspects.get(holder.mac).is_none() => Need::Low,
                 TURNS if !self.decoys_asked => Need::Must,
                 _ => Need::Normal,
@@ -94,13 +102,15 @@ impl Questions {
         if turn == 0 { self.ask_decoys(Need::Low) } else { Ok(()) }
     }
 
-    /// As many as the pace allows, the rest in the next turn. A machine that has one address of a group has them all.
-    fn ask_addresses(&mut self, turn: u32) -> Result<(), String> {
-        // The question of the sure turn may have met a full queue. Silence after no question proves nothing.
+    /// Probes as many addresses as the rate limit allows, and the rest in the next round. A node that has one address
+    /// of a group has them all.
+    fn ask_addresses(&mut self, turn: u32) -> Result<(), NetworkError> {
+        // At least one request must go out, and the guaranteed one may have hit a full queue.
         let must = self.holder.is_none() && (turn == SURE_TURN || turn > SURE_TURN && !self.any_sent);
         let ips = &self.asker.segment.ips;
         for (at, ip) in ips.iter().cycle().skip(self.next).take(ips.len()).enumerate() {
-            // Some networks drop questions without a sender. But only those tell of our intent over IPv6, or to the first release.
+            // Some networks drop requests without a sender address. But only those signal our intent to take the
+            // address over IPv6, or to a peer on the first release.
             let named = turn == 0 || turn == SURE_TURN && ip.is_ipv4();
             match self.asker.ask_to_take(*ip, if must && at == 0 { Need::Must } else { Need::Normal }, named)? {
                 Sent::Withheld => break,
@@ -111,7 +121,7 @@ impl Questions {
         Ok(())
     }
 
-    fn ask_decoys(&mut self, need: Need) -> Result<(), String> {
+    fn ask_decoys(&mut self, need: Need) -> Result<(), NetworkError> {
         let suspect = self.holder.and_then(|holder| self.asker.suspects.get(holder.mac));
         for decoy in self.asker.decoys.iter().filter(|ip| suspect.is_none_or(|known| !known.decoys.contains(ip))) {
             if self.asker.ask(*decoy, need)? == Sent::Withheld {
@@ -122,7 +132,8 @@ impl Questions {
         Ok(())
     }
 
-    pub fn listen(&mut self) -> Result<(), String> {
+    /// Processes the frames received since the last call.
+    pub fn listen(&mut self) -> Result<(), NetworkError> {
         if let Witness::Sought(pings) = &mut self.witness
             && let Some(host) = std::iter::from_fn(|| pings.try_join_next()).find_map(|ping| ping.ok()?)
         {
@@ -132,7 +143,7 @@ impl Questions {
             if wants.is_none() && matches!(self.witness, Witness::Found(host) | Witness::Asked(host) if host == ip) {
                 self.witness = Witness::Answered;
             }
-            // Two nodes that probe at once would both hear silence. The one with the lower hardware address goes first.
+            // Two nodes that probe at once would both get no reply. The one with the lower MAC address wins.
             let goes_first = Some(mac) < self.asker.segment.interface.mac && !self.present.contains(&ip);
             if self.asker.segment.ips.contains(&ip) && (!asks || goes_first) {
                 self.holder = Some(Holder { ip, mac });
@@ -141,17 +152,20 @@ impl Questions {
         Ok(())
     }
 
-    /// The holder once it has passed the test with decoys, or an error if it is a proxy.
-    pub fn verdict(&self, last_turn: bool) -> Option<Result<Holder, String>> {
-        let holder = self.holder.filter(|_| self.decoys_asked)?;
+    /// Returns the replying host once it has passed the proxy ARP test, or an error if it failed the test.
+    pub fn verdict(&self, last_turn: bool) -> Option<Result<Holder, AddressProbeError>> {
+        if !self.decoys_asked {
+            return None;
+        }
+        let holder = self.holder?;
         if self.asker.suspects.is_proxy(holder.mac) {
-            let why = "answers for addresses that nobody has (proxy ARP), so its answers prove nothing";
-            return Some(Err(format!("{} {why}", spell(holder.mac))));
+            return Some(Err(AddressProbeError::ProxyArp { mac: spell(holder.mac) }));
         }
         // A router that has answered for one decoy may still answer for the others.
         (last_turn || self.asker.suspects.get(holder.mac).is_none()).then_some(Ok(holder))
     }
 
+    /// Returns the reference host if it answered a ping but not ARP.
     pub fn unheard_witness(&self) -> Option<IpAddr> {
         if let Witness::Asked(host) = self.witness { Some(host) } else { None }
     }

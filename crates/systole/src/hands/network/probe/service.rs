@@ -1,12 +1,11 @@
-//! Does a web server answer through an address that another machine has? For the words of the status, nothing more.
-//! Not here: monitoring of what runs on this node.
+//! Checks whether a web server responds at a service address on another host. The result is only shown in `status`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Any first byte of an answer counts; a server that accepts and says nothing hangs.
+/// Whether the server sends at least one byte in time. Accepting the connection is not enough, as it may hang.
 pub async fn answers(ip: IpAddr, port: u16, within: Duration) -> bool {
     let asked = async {
         let mut stream = TcpStream::connect(SocketAddr::new(ip, port)).await?;
@@ -39,7 +38,7 @@ mod tests {
             () = server => {}
             answered = answers(ip, port, Duration::from_secs(20)) => assert!(answered),
         }
-        // Taken, so that nobody else begins to listen there.
+        // Reserve the port, so that no other test listens on it.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         assert!(!answers(ip, silent.local_addr().unwrap().port(), Duration::from_secs(20)).await);

@@ -1,4 +1,4 @@
-//! Tests of `probe`, on cables of a private network. Virtual time keeps probes, mocks and the ARP rate limit in step.
+//! Tests of the ARP probe over veth pairs. Virtual time keeps probes, mocks and the rate limit in step.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 mod vigil;
 
@@ -46,7 +46,7 @@ fn silence_and_an_answer_are_told_apart_for_both_families() {
     });
 }
 
-/// As bridges that answer for their neighbours do, and port security.
+/// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
 pub const DROP_UNNAMED: &str = "nft 'add table netdev port; \
     add chain netdev port in { type filter hook ingress device right priority 0; }; \
     add rule netdev port in arp saddr ip 0.0.0.0 drop'";
@@ -65,15 +65,15 @@ fn networks_that_drop_questions_hide_nobody() {
         other.run("ip addr add 10.9.0.50/24 dev right");
         assert!(matches!(probes.probe(&specs, SPAN).await, Probed::Held(_)), "asked from 10.9.0.1");
         other.run(DROP_QUESTIONS);
-        // Nobody is known here yet, so silence is all there is.
+        // Without a known neighbour there is no reference host, so the silence is trusted.
         ip("neigh flush dev left");
         assert_eq!(probes.probe(&specs, SPAN).await, Probed::Silent);
         let mac = other.run("ip -o link show right | sed 's/.*ether \\([^ ]*\\).*/\\1/'");
         ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
-        // It is asked for when it has answered a ping, and there is room in that second.
+        // The reference host is probed once it has answered a ping, if the rate limit allows.
         rest().await;
         let round = probes.probe(&specs, SPAN).await;
-        assert!(matches!(&round, Probed::Useless(why) if why.contains("10.9.0.2 answers pings")), "{round:?}");
+        assert_eq!(round, Probed::Useless(AddressProbeError::ArpFiltered([10, 9, 0, 2].into())));
     });
 }
 
@@ -167,8 +167,7 @@ fn of_two_that_ask_at_once_one_waits_and_who_has_the_address_does_not() {
     });
 }
 
-/// What is asked of the service of the other machine: first that happens, then for that many rounds nothing, then this, and
-/// no answer came.
+/// Mocks a failing service check: runs `first` on the far host, waits for `rounds` probes, and runs `then`.
 async fn keeps_silent(other: &Far, first: &str, rounds: f64, then: &str) -> bool {
     other.run(first);
     tokio::time::sleep(SPAN.mul_f64(rounds)).await;
@@ -215,7 +214,7 @@ fn who_answers_for_everybody_proves_nothing() {
     in_private_network(|| async {
         cable();
         let _time = VirtualTime::start();
-        // It answers for whatever is asked, as some routers and clouds do.
+        // The far end answers every request, as some routers and clouds do.
         let right = beyond();
         let (ear, mouth) = (Prober::on(&right, false).unwrap(), systole_sys::announce::Announcer::on(&right).unwrap());
         let proxy = tokio::spawn(async move {
@@ -228,7 +227,7 @@ fn who_answers_for_everybody_proves_nothing() {
         });
         let probes = Probes::default();
         match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
-            Probed::Useless(why) => assert!(why.contains("proxy ARP"), "{why}"),
+            Probed::Useless(why) => assert!(matches!(why, AddressProbeError::ProxyArp { .. }), "{why}"),
             round => panic!("{round:?}"),
         }
         proxy.abort();
@@ -244,7 +243,7 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
             let right = beyond();
             let ear = Prober::on(&right, false).unwrap();
             let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
-            // Ours and one more at once, all others later.
+            // The far end answers for the service address and one decoy at once, and for the others later.
             let slow = tokio::spawn(async move {
                 let (start, ours) = (tokio::time::Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
                 let mut first = None;
@@ -260,7 +259,7 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
             });
             let probes = Probes::default();
             match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
-                Probed::Useless(why) => assert!(proxy && why.contains("proxy ARP"), "{why}"),
+                Probed::Useless(why) => assert!(proxy && matches!(why, AddressProbeError::ProxyArp { .. }), "{why}"),
                 Probed::Held(living) => assert!(!proxy && living.ip.to_string() == "10.9.0.50", "{living:?}"),
                 Probed::Silent => panic!("silent"),
             }
@@ -275,9 +274,11 @@ fn where_nobody_can_be_asked_it_says_why() {
         cable();
         let _time = VirtualTime::start();
         let probes = Probes::default();
-        for (word, says) in [("10.9.0.50/24/lo", "no Ethernet"), ("10.9.0.50/24/eth9", "there is no interface eth9")] {
+        for (word, says) in
+            [("10.9.0.50/24/lo", "not an Ethernet interface"), ("10.9.0.50/24/eth9", "there is no interface eth9")]
+        {
             match probes.probe(&[spec(word)], SPAN).await {
-                Probed::Useless(why) => assert!(why.contains(says), "{why}"),
+                Probed::Useless(why) => assert!(why.to_string().contains(says), "{why}"),
                 round => panic!("{word}: {round:?}"),
             }
         }

@@ -1,5 +1,4 @@
-//! Which machine has claimed which held address, and since when: what is defended, what is reported, what is over. Pure.
-//! Not here: hearing it (rivals.rs, reachability.rs).
+//! Tracks address conflicts, and decides when to defend an address and when to report a conflict or its end.
 
 use crate::hands::network::wire::decoys::Suspects;
 use crate::hands::network::wire::{Mac, spell};
@@ -17,11 +16,11 @@ const SETTLED: Duration = Duration::from_secs(1);
 const REPEATED_AFTER: Duration = Duration::from_millis(700);
 /// A claim that is not repeated, although the address is requested each second, is forgotten after this time.
 const UNCONFIRMED: Duration = Duration::from_secs(4);
-/// A claim is over after this much silence. Its sender is asked several times meanwhile.
+/// A conflict ends after this much silence, during which the address is probed several times.
 const OVER: Duration = Duration::from_secs(70);
-/// A proxy is believed again after this long without an answer for a decoy.
+/// A host stops counting as an ARP proxy after this long without answering for a decoy.
 const PROXY_OVER: Duration = Duration::from_secs(600);
-/// The first claims tell the story.
+/// The limit on tracked conflicts. More would add no useful information.
 const CLAIMS_MAX: usize = 64;
 
 /// Something that was seen from `first` to `last`.
@@ -33,21 +32,22 @@ struct Sighting<T> {
     reported: bool,
 }
 
+/// The current address conflicts and ARP proxies.
 #[derive(Debug, Default)]
 pub struct Claims {
-    /// Of all segments, and kept when an ear is closed.
+    /// Possible ARP proxies on all segments. They are kept when a listener closes.
     pub suspects: Suspects,
-    /// At the interface of that number.
+    /// The conflicts by address and MAC, each with its interface index.
     claims: BTreeMap<(IpAddr, Mac), Sighting<u32>>,
     /// Proxies that have claimed a held address. Other proxies disturb nobody.
     proxies: BTreeSet<Mac>,
     defended: BTreeMap<IpAddr, Instant>,
-    /// Held addresses that get no answer at a host.
+    /// Held addresses whose pings a host does not answer.
     unanswered: BTreeMap<IpAddr, Sighting<Ipv4Addr>>,
 }
 
 impl Claims {
-    /// A machine claims a held address. True if the address is to be defended.
+    /// Records that another host claims a held address. Returns whether to defend it.
     pub fn record(&mut self, ip: IpAddr, mac: Mac, interface: u32, now: Instant) -> bool {
         if !self.proxies.contains(&mac) && (self.claims.len() < CLAIMS_MAX || self.claims.contains_key(&(ip, mac))) {
             let new = Sighting { at: interface, first: now, last: now, reported: false };
@@ -59,7 +59,8 @@ impl Claims {
         defend
     }
 
-    /// A host answers this node, but not a held address. True the second time, when an announcement has not helped.
+    /// Records that a host answers this node but not a held address. Returns true the second time, when an announcement
+    /// has not helped.
     pub fn record_unanswered(&mut self, ip: IpAddr, host: Ipv4Addr, now: Instant) -> bool {
         let before = self.unanswered.remove(&ip);
         let first = before.as_ref().map_or(now, |before| before.first);
@@ -67,27 +68,29 @@ impl Claims {
         before.is_some_and(|before| !before.reported)
     }
 
-    /// A host answers a held address. True if the opposite was reported.
+    /// Records that a host answers a held address. Returns whether that resolves a reported problem.
     pub fn record_answered(&mut self, ip: IpAddr) -> bool {
         self.unanswered.remove(&ip).is_some_and(|before| before.reported)
     }
 
-    /// Forgets, without a report, what is not held any more.
+    /// Silently forgets the addresses that are no longer held.
     pub fn retain(&mut self, is_held: impl Fn(&IpAddr) -> bool) {
         self.claims.retain(|(ip, _), _| is_held(ip));
         self.defended.retain(|ip, _| is_held(ip));
         self.unanswered.retain(|ip, _| is_held(ip));
     }
 
+    /// Whether another host has recently claimed the address.
     pub fn is_claimed(&self, ip: IpAddr) -> bool {
         self.claims.keys().any(|(claimed, _)| *claimed == ip)
     }
 
+    /// Whether a claim on the address must be repeated before it is reported.
     pub fn is_unconfirmed(&self, ip: IpAddr) -> bool {
         self.claims.iter().any(|((claimed, _), claim)| *claimed == ip && !claim.reported)
     }
 
-    /// The events that are due. `name` gives the name of an interface.
+    /// Expires old entries and returns the events to report. `name` maps an interface index to its name.
     pub fn settle(&mut self, now: Instant, name: impl Fn(u32) -> String) -> Vec<Event> {
         let mut events = Vec::new();
         self.suspects.forget_after(PROXY_OVER, now);
@@ -109,7 +112,7 @@ impl Claims {
         events
     }
 
-    /// What was reported and is not over.
+    /// Returns the reported conflicts that persist.
     pub fn rivals(&self, now: Instant) -> Vec<Rival> {
         let ms = |since| crate::time::ms(now.duration_since(since));
         let rival = |address, by, (first, last), unanswered| Rival {

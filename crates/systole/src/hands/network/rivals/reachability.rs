@@ -1,6 +1,5 @@
-//! Can a held address be reached from outside? The ping nodes are pinged from the address itself. If one answers this node but not
-//! the address, then it or a switch believes that the address is elsewhere.
-//! Not here: the ping nodes as witnesses of this node's network (heart).
+//! Checks that held addresses are reachable, by pinging the ping nodes from them. If a host answers this node but not
+//! the service address, then it or a switch has a stale entry for that address.
 
 use super::claims::Claims;
 use crate::bridge::Level;
@@ -17,7 +16,7 @@ use systole_config::GATEWAY;
 use systole_config::address::AddressSpec;
 
 const PERIOD: Timer = Timer::new("address-ping", Duration::from_secs(10));
-/// More addresses than this take turns.
+/// The most addresses that are checked in one period. The rest follow in later ones.
 const PER_PERIOD: usize = 64;
 
 /// A ping node is pinged from a held address, and for comparison from the machine's own.
@@ -27,7 +26,7 @@ struct Check {
     own: Ipv4Addr,
 }
 
-/// Ping nodes that are given by name are left out, because a look-up may take seconds.
+/// Runs the checks periodically. Ping nodes given by name are skipped, because a DNS lookup may take seconds.
 pub async fn watch(addresses: Locked<Addresses>, claims: Locked<Claims>, ping_nodes: Vec<String>) {
     let (reporter, mut next) = (addresses.lock().reporter.clone(), 0);
     while !ping_nodes.is_empty() {
@@ -36,16 +35,16 @@ pub async fn watch(addresses: Locked<Addresses>, claims: Locked<Claims>, ping_no
         let checks = checks(&addresses.lock(), &ping_nodes.iter().filter_map(address).collect::<Vec<_>>());
         next = if next + PER_PERIOD < checks.len() { next + PER_PERIOD } else { 0 };
         for Check { host, held, own } in checks.into_iter().skip(next).take(PER_PERIOD) {
-            // Heart reports a missing socket, for its own pings.
+            // The heart process already reports it if ping sockets cannot be opened.
             let Ok(answered) = ping::answers(host, held).await else { break };
             if answered && claims.lock().record_answered(held.into()) {
-                reporter.log(Level::Info, format!("{host} answers {held} again"));
+                reporter.log(Level::Info, format!("{host} answers pings from {held} again"));
             } else if !answered && ping::answers(host, own).await.unwrap_or(false) {
                 addresses.lock().defend(held.into());
                 if claims.lock().record_unanswered(held.into(), host, Instant::now()) {
                     let text = format!(
-                        "{host} answers this node, but not {held}, which is here: it or a switch believes that another machine \
-                         has it; announcing it does not help"
+                        "{host} answers pings from this node, but not from the service address {held}, even \
+                         after gratuitous ARP; check for a stale ARP entry on that host or on a switch"
                     );
                     reporter.log(Level::Warn, text);
                 }
@@ -54,7 +53,7 @@ pub async fn watch(addresses: Locked<Addresses>, claims: Locked<Claims>, ping_no
     }
 }
 
-/// One for each held address that shares a network with the machine and a host. There the answer depends on no router.
+/// Returns a check for each held address that shares a subnet with this node and a host, so no router is involved.
 fn checks(addresses: &Addresses, hosts: &[Ipv4Addr]) -> Vec<Check> {
     let snapshot = kernel::snapshot().unwrap_or_default();
     let own: Vec<_> = snapshot.addresses.iter().filter(|on| !addresses.held.contains_key(&on.ip)).collect();

@@ -1,4 +1,4 @@
-//! Rivals on a cable of a private network: heard, answered, told, and gone with the address.
+//! Tests of address conflict detection over a veth pair.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -14,7 +14,7 @@ use systole_sys::netlink::Netlink;
 use systole_sys::probe::Prober;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The machine at the other end. Its hardware address is none of this machine's once the cable is put up.
+/// The MAC address of the conflicting host, which no local interface has.
 const STRANGER: &str = "02:00:00:00:00:99";
 
 struct Bench {
@@ -25,8 +25,8 @@ struct Bench {
 }
 
 impl Bench {
-    /// Holds an address of each family. The ear at the other end is open before anything is asked for: the next question would
-    /// come a minute later.
+    /// Holds an address of each family. The far end's socket opens before the first probe, because the next one comes a
+    /// minute later.
     async fn new() -> (Bench, Prober) {
         cable();
         let (network, reports) = node(None);
@@ -37,7 +37,7 @@ impl Bench {
         (Bench { network, reports, shown: Vec::new(), specs }, ear)
     }
 
-    /// The next news of the wire.
+    /// Waits for the next conflict event.
     async fn news(&mut self) -> Event {
         loop {
             match self.reports.recv().await.unwrap() {
@@ -57,7 +57,7 @@ impl Bench {
     }
 }
 
-/// Says things at the other end of the cable with a hardware address that this machine does not have.
+/// Returns a sender at the far end with a foreign MAC address.
 fn stranger() -> Announcer {
     let mut right = Netlink::open().unwrap().interface("right").unwrap();
     right.mac = Some([2, 0, 0, 0, 0, 0x99]);
@@ -80,7 +80,7 @@ fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
         let (mut bench, ear) = Bench::new().await;
-        // Once it listens, each address is asked for.
+        // The first probe shows that the detector is listening.
         let four: IpAddr = "10.9.0.50".parse().unwrap();
         until("asked for", || ear.heard().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
         for address in ["10.9.0.50", "fd09::50"] {
@@ -110,10 +110,10 @@ fn what_claims_nothing_of_ours_is_not_heard_and_our_own_voice_is_none() {
         let (mut bench, ear) = Bench::new().await;
         until("asked for", || !ear.heard().unwrap().is_empty()).await;
         let _foreign = keep_claiming(stranger(), "10.9.0.51");
-        // Another card of this machine, as with two in one network.
+        // A second local interface on the same network.
         let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
         let _rival = keep_claiming(stranger(), "fd09::50");
-        // The last one said is the first one told.
+        // Only the last of the three is reported.
         assert!(matches!(bench.news().await, Event::AlsoAnswers { address, .. } if address == "fd09::50"));
         bench.shows(1).await;
     });

@@ -1,10 +1,11 @@
-//! Each second, group by group: removes addresses that do not belong here, and fails a group whose addresses cannot be kept.
-//! Not here: putting addresses back (repair.rs), what follows from a failure (core).
+//! A check that runs every second. It removes stray service addresses, and fails a group whose addresses cannot be
+//! kept.
 
 use super::placement::Groups;
 use crate::bridge::Level;
 use crate::hands::network::addresses::Addresses;
 use crate::hands::network::drift::{Drift, Want};
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel;
 use crate::hands::network::ledger::{Fight, Ledger};
 use crate::hands::task::Locked;
@@ -14,7 +15,7 @@ use std::time::Instant;
 use systole_config::address::AddressSpec;
 use systole_core::{GroupId, Input};
 
-/// An address that is missing in this many audits in a row cannot be put back, or is paused.
+/// The group fails when an address is missing in this many consecutive audits.
 const MISSING: u32 = 3;
 
 struct Audit {
@@ -22,9 +23,10 @@ struct Audit {
     specs: Vec<AddressSpec>,
     missing_in_a_row: u32,
     /// Why a stray address could not be removed, so that it is logged once.
-    refused: Option<String>,
+    refused: Option<NetworkError>,
 }
 
+/// Runs the audit until the task is dropped.
 pub async fn each_second(addresses: Locked<Addresses>, groups: Groups, is_here: impl Fn(GroupId) -> Option<bool>) {
     let new = |(group, specs)| Audit { group, specs, missing_in_a_row: 0, refused: None };
     let mut audits: Vec<Audit> = groups.into_iter().map(new).collect();
@@ -48,28 +50,30 @@ pub async fn each_second(addresses: Locked<Addresses>, groups: Groups, is_here: 
 }
 
 impl Audit {
-    /// Gives the reason if the group has failed.
+    /// Checks an active group, and returns the reason if it has failed.
     fn check_held(&mut self, drift: &Drift, ledger: &mut Ledger, now: Instant) -> Option<String> {
         let (ips, fight) = (self.specs.iter().map(|spec| spec.ip), Fight::Repaired(self.group));
         let missing = ips.clone().find(|ip| drift.missing.contains(ip));
         self.missing_in_a_row = if missing.is_some() { self.missing_in_a_row + 1 } else { 0 };
-        // Addresses that go together, as in a restart of the network, count once.
+        // Addresses that disappear together, as in a network restart, count once.
         for _ in 0..ips.filter_map(|ip| ledger.repairs.get(&ip).copied()).max().unwrap_or(0) {
             ledger.record(fight, now);
         }
-        let why = match missing.filter(|_| self.missing_in_a_row == MISSING) {
-            Some(ip) => format!("{ip}: another program removed it, and it does not come back"),
-            None if ledger.is_lost(fight, now) => format!(
-                "its address, or the route to its neighbours, was removed {} times within 10 min by another program, and put back",
+        let why = match missing {
+            Some(ip) if self.missing_in_a_row == MISSING => {
+                format!("{ip} was removed by another program and could not be restored")
+            }
+            _ if ledger.is_lost(fight, now) => format!(
+                "another program removed the service address or its subnet route {} times within 10 min",
                 ledger.count(fight, now)
             ),
-            None => return None,
+            _ => return None,
         };
         ledger.forget(fight);
         Some(why)
     }
 
-    /// Gives the reason if this node has become unfit for the group.
+    /// Removes the addresses of an inactive group. Returns the reason if this node can no longer run the group.
     fn remove_strays(&mut self, drift: &Drift, addresses: &mut Addresses, now: Instant) -> Option<String> {
         self.missing_in_a_row = 0;
         addresses.ledger.forget(Fight::Repaired(self.group));
@@ -78,16 +82,20 @@ impl Audit {
         }
         for spec @ AddressSpec { ip, .. } in self.specs.iter().filter(|spec| drift.stray.contains(&spec.ip)) {
             if addresses.ledger.record(Fight::Stray(self.group), now) {
-                let why = format!("{ip}: another program adds it here again and again, although its group is not here");
-                addresses.reporter.log(Level::Error, format!("{why} (find and stop it); it is left for 10 min"));
+                let why =
+                    format!("another program keeps adding {ip} to this node, although its group does not run here");
+                addresses.reporter.log(
+                    Level::Error,
+                    format!("{why}; find and stop that program. The address is left in place for 10 min"),
+                );
                 return Some(why);
             }
             let refused = addresses.release(std::slice::from_ref(spec)).err();
             let removed =
-                format!("{ip} was added here by somebody else, although its group is not here; it is removed");
+                format!("another program added {ip} to this node, although its group does not run here; removed it");
             match &refused {
                 None => addresses.reporter.log(Level::Warn, removed),
-                Some(why) if refused != self.refused => addresses.reporter.log(Level::Error, why.clone()),
+                Some(why) if refused != self.refused => addresses.reporter.log(Level::Error, why.to_string()),
                 Some(_) => {}
             }
             self.refused = refused;

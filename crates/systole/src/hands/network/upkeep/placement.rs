@@ -1,5 +1,4 @@
-//! Tells heart which interfaces each group needs, and on which interfaces the machine's own addresses have changed.
-//! Not here: how an address finds its interface (snapshot.rs).
+//! Reports to the heart process which interfaces each group needs, and where the node's own addresses have changed.
 
 use crate::bridge::Level;
 use crate::hands::network::kernel;
@@ -13,8 +12,10 @@ use systole_config::address::AddressSpec;
 use systole_core::GroupId;
 use systole_sys::netlink::KernelEvent;
 
+/// The service addresses of each group.
 pub type Groups = Vec<(GroupId, Vec<AddressSpec>)>;
 
+/// The last reported interfaces and local addresses.
 #[derive(Debug)]
 pub struct Placement {
     groups: Groups,
@@ -26,25 +27,27 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Reports at once, so that heart knows before it hears that hands is ready.
+    /// Sends the first report immediately, so that it arrives before the hands process reports ready.
     pub fn new(groups: Groups, services: Arc<BTreeSet<IpAddr>>, reporter: Reporter) -> Placement {
         let mut placement = Placement { groups, services, reported: BTreeMap::new(), own: BTreeMap::new(), reporter };
         placement.update();
         placement
     }
 
-    /// Service addresses come and go without changing a place.
+    /// Whether the event can change a group's interfaces. Adding or removing a service address cannot.
     pub fn depends_on(&self, event: &KernelEvent) -> bool {
         !matches!(event, KernelEvent::AddressAdded(on) | KernelEvent::AddressGone(on) if self.services.contains(&on.ip))
     }
 
+    /// Reads the current state and reports what has changed.
     pub fn update(&mut self) {
         let Ok(snapshot) = kernel::snapshot() else { return };
         for (group, specs) in &self.groups {
             let report = place(*group, specs, &snapshot);
             if self.reported.insert(*group, report.clone()).as_ref() != Some(&report) {
                 if let Report::Placed { lacks: Some(why), .. } = &report {
-                    self.reporter.log(Level::Warn, format!("{why}; until there is one its group is not taken here"));
+                    self.reporter
+                        .log(Level::Warn, format!("{why}; this node cannot run the group until that is fixed"));
                 }
                 self.reporter.send(report);
             }
@@ -61,7 +64,7 @@ impl Placement {
     }
 }
 
-/// An address needs the interface on which it stands. If it is not present, it needs the one to which it would go.
+/// Reports a group's interfaces: those that have its addresses, or would get them.
 fn place(group: GroupId, specs: &[AddressSpec], snapshot: &Snapshot) -> Report {
     let (mut interfaces, mut lacks) = (Vec::new(), None);
     for spec in specs {
@@ -70,7 +73,7 @@ fn place(group: GroupId, specs: &[AddressSpec], snapshot: &Snapshot) -> Report {
                 let name = snapshot.interface(place.index).map(|interface| &interface.name);
                 interfaces.extend(name.filter(|name| !interfaces.contains(*name)).cloned());
             }
-            Err(why) => lacks = lacks.or(Some(why)),
+            Err(why) => lacks = lacks.or_else(|| Some(why.to_string())),
         }
     }
     Report::Placed { group, interfaces, lacks }

@@ -1,9 +1,10 @@
-//! Undoes what another program did to held addresses, at once after the kernel's event.
-//! Not here: what differs (drift.rs), how often that is tolerated (ledger.rs), when the group fails (audit.rs).
+//! Repairs held addresses as soon as the kernel reports that another program changed them. See ledger.rs for the
+//! limits.
 
 use crate::bridge::Level;
 use crate::hands::network::addresses::Addresses;
 use crate::hands::network::drift::Drift;
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel;
 use crate::hands::network::ledger::Fight;
 use crate::hands::network::snapshot::Snapshot;
@@ -15,45 +16,50 @@ use std::sync::Arc;
 
 fn look(addresses: &Addresses) -> Option<(Drift, Arc<Snapshot>)> {
     addresses.specs().next()?;
-    let snapshot = kernel::recent().map_err(|why| addresses.reporter.log(Level::Error, why)).ok()?;
+    let snapshot = kernel::recent().map_err(|why| addresses.reporter.log(Level::Error, why.to_string())).ok()?;
     Some((Drift::between(addresses.wanted(), &snapshot), snapshot))
 }
 
-/// Puts back what is missing. `removed`: the addresses that events have named. A renewal may have brought them back already.
+/// Restores missing addresses. `removed` are those named by events, which a renewal may already have restored.
 pub fn missing(shared: &Locked<Addresses>, removed: &BTreeSet<IpAddr>) {
     let addresses = &mut *shared.lock();
     duplicates(addresses);
     let Some((drift, snapshot)) = look(addresses) else { return };
     for ip in removed.intersection(&drift.expired) {
-        let text = format!("{ip} is gone; the next beat of this node brings it back, if it may stay here");
+        let text = format!(
+            "{ip} is gone from its interface; the next heartbeat restores it if this node is still the active node"
+        );
         addresses.reporter.log(Level::Warn, text);
     }
     addresses.source_routes.restore(&drift.expired);
     for &ip in removed.union(&drift.missing).filter(|ip| !drift.expired.contains(ip)) {
-        // Our own delay is no fight: counted as one, it would move a healthy group off a busy machine.
+        // A late renewal is not interference. Counting it would move a healthy group off a busy node.
         let robbed = !addresses.writer.has_expired(ip);
         if robbed {
             addresses.ledger.repaired(ip);
         }
-        let what =
-            if robbed { "was removed by somebody else" } else { "expired, as this node was too busy to renew it" };
+        let what = if robbed {
+            "was removed by another program"
+        } else {
+            "expired because this node was too busy to renew it"
+        };
         let is_missing = drift.missing.contains(&ip);
         if robbed && is_missing && addresses.ledger.record(Fight::Removed(ip), tick::now()) {
             pause(shared.clone(), addresses, ip);
         } else if is_missing && let Err(why) = put_back(addresses, ip, &snapshot) {
-            addresses.reporter.log(Level::Error, format!("{ip} {what}: {why}"));
+            addresses.reporter.log(Level::Error, format!("{ip} {what}, and restoring it failed: {why}"));
         } else {
-            addresses.reporter.log(Level::Warn, format!("{ip} {what}; it is put back"));
+            addresses.reporter.log(Level::Warn, format!("{ip} {what}; restored it"));
         }
     }
 }
 
-fn put_back(addresses: &mut Addresses, ip: IpAddr, snapshot: &Snapshot) -> Result<(), String> {
+fn put_back(addresses: &mut Addresses, ip: IpAddr, snapshot: &Snapshot) -> Result<(), NetworkError> {
     let Some(held) = addresses.held.get_mut(&ip) else { return Ok(()) };
     held.paused = false;
-    // Its network may be that of an address which was put back a moment ago.
+    // Retry with a new snapshot: the subnet may come from an address that was just restored.
     let place = snapshot.place(&held.spec).or_else(|_| kernel::snapshot()?.place(&held.spec))?;
-    // An interface that was made again has another number.
+    // A recreated interface has a new index.
     let places = [held.place.insert(place).clone()];
     addresses.add(&places)?;
     addresses.announce_at(&places, snapshot)
@@ -62,8 +68,8 @@ fn put_back(addresses: &mut Addresses, ip: IpAddr, snapshot: &Snapshot) -> Resul
 fn pause(shared: Locked<Addresses>, addresses: &mut Addresses, ip: IpAddr) {
     let (times, window) = Fight::Removed(ip).limit();
     let text = format!(
-        "{ip} was removed more than {times} times in {window:?}: another program fights over it (find and stop it); the next try \
-         is in {window:?}"
+        "{ip} was removed more than {times} times in {window:?}; find and stop the program that removes it. \
+         Retrying in {window:?}"
     );
     addresses.reporter.log(Level::Error, text);
     addresses.held.entry(ip).and_modify(|held| held.paused = true);
@@ -75,31 +81,30 @@ fn pause(shared: Locked<Addresses>, addresses: &mut Addresses, ip: IpAddr) {
     });
 }
 
-/// Adds again what has failed duplicate detection. We add addresses without it, so another program has added these.
+/// Re-adds addresses that failed duplicate address detection. Systole disables detection, so another program added
+/// them.
 pub fn duplicates(addresses: &mut Addresses) {
     let Some((drift, snapshot)) = look(addresses) else { return };
     for ip in drift.duplicate {
         if addresses.ledger.record(Fight::Duplicate(ip), tick::now()) {
             let text = format!(
-                "{ip} is marked as a duplicate again (dadfailed): another machine has it, and another program here adds it with \
-                 duplicate detection; it is left so"
+                "{ip} failed duplicate address detection again (dadfailed) and stays unusable: another host has \
+                 it, and another program on this node keeps adding it with detection enabled"
             );
             addresses.reporter.log(Level::Error, text);
             continue;
         }
         let places = snapshot.find_all(addresses.held.get(&ip).map(|held| &held.spec));
-        let text = format!("{ip} was marked as a duplicate (dadfailed) and could not be used");
+        let text = format!("{ip} failed duplicate address detection (dadfailed) and was unusable");
         match addresses.add_again(&places, &snapshot) {
-            Ok(()) => {
-                addresses.reporter.log(Level::Warn, format!("{text}; it is added anew without duplicate detection"))
-            }
+            Ok(()) => addresses.reporter.log(Level::Warn, format!("{text}; added it again without detection")),
             Err(why) => addresses.reporter.log(Level::Error, format!("{text}; {why}")),
         }
     }
 }
 
-/// Puts held addresses behind the machine's own. A machine opens connections from the primary address of a network. After a restart
-/// of the network that is a held one, and those connections would break with the next move.
+/// Makes the node's own address primary again. Outgoing connections use the primary address; after a network restart
+/// that is a service address, and they would break at the next move.
 pub fn order(addresses: &mut Addresses) {
     let Some((Drift { ahead, .. }, snapshot)) = look(addresses) else { return };
     if ahead.iter().all(|ip| addresses.leases.may_add(*ip)) {

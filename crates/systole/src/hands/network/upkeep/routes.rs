@@ -1,9 +1,9 @@
-//! Routes that this node has lost, as by `ip route flush`. Then no client gets an answer, although address and service are fine.
-//! The route to the neighbours of a held address is put back. The default route is not ours, so its loss is only reported.
-//! Not here: whether a route works (heart's ping nodes, rivals/reachability.rs).
+//! Detects lost routes, as after `ip route flush`, which cut off clients although address and service are healthy. The
+//! subnet route of a held address is restored. A lost default route is only reported, because Systole does not own it.
 
 use crate::bridge::Level;
 use crate::hands::network::addresses::Addresses;
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel::{self, netlink, spell_route};
 use crate::hands::network::ledger::Fight;
 use crate::hands::network::reporter::Reporter;
@@ -18,15 +18,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 use systole_sys::netlink::{Added, Watch, Way};
 
-/// A program that changes a route may remove it first. And a flood of events costs one check in this time.
+/// The delay after an event. It lets a program finish replacing a route, and batches floods of events.
 const SETTLE: Duration = Duration::from_millis(100);
-/// Nobody has this address (RFC 5737), so its route is the default route. Nothing is sent there.
+/// A documentation address (RFC 5737) for looking up the default route. Nothing is sent to it.
 const FAR: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
 /// The routes that were seen, and which of them are lost.
 #[derive(Debug, Default)]
 struct Routes {
-    /// With its spelling, since its interface may be gone when that is needed.
+    /// The last default route and its text, which is stored because its interface may disappear.
     default: Option<(Way, String)>,
     lost_default: Option<LostRoute>,
     subnets: BTreeMap<Subnet, Option<LostRoute>>,
@@ -37,7 +37,12 @@ struct Routes {
 pub async fn watch(addresses: Locked<Addresses>) {
     let reporter = addresses.lock().reporter.clone();
     let events = Watch::routes().and_then(|events| Ok((Arrivals::at(&events)?, events)));
-    let mut events = events.map_err(|error| reporter.log(Level::Warn, format!("no events of routes: {error}"))).ok();
+    let mut events = events
+        .map_err(|error| {
+            reporter
+                .log(Level::Warn, format!("cannot subscribe to route changes: {error}; polling every second instead"))
+        })
+        .ok();
     let (mut routes, mut reported) = (Routes::default(), Vec::new());
     loop {
         let lost = routes.check(&mut addresses.lock(), Instant::now());
@@ -60,7 +65,7 @@ pub async fn watch(addresses: Locked<Addresses>) {
 }
 
 impl Routes {
-    /// Gives all routes that are lost.
+    /// Repairs what it can, and returns the routes that remain lost.
     fn check(&mut self, addresses: &mut Addresses, now: Instant) -> Vec<LostRoute> {
         self.check_default(&addresses.reporter);
         let held = held_subnets(addresses);
@@ -72,7 +77,7 @@ impl Routes {
                 Ok(Some(Way::Here)) | Err(_) => {}
                 Ok(Some(Way::Neighbour { .. })) => {
                     if let Some(Some(LostRoute { route, .. })) = self.subnets.insert(subnet, None) {
-                        let text = format!("there is a route to the neighbours of {ip} again: {route}");
+                        let text = format!("the subnet route of {ip} is back: {route}");
                         addresses.reporter.log(Level::Info, text);
                     }
                 }
@@ -88,7 +93,7 @@ impl Routes {
             (Ok(Some(way)), ..) => {
                 let (_, route) = self.default.insert((way, spell_route("default", way)));
                 if self.lost_default.take().is_some() {
-                    reporter.log(Level::Info, format!("there is a default route again: {route}"));
+                    reporter.log(Level::Info, format!("the default route is back: {route}"));
                 }
             }
             (Ok(None), Some((_, route)), None) => {
@@ -111,15 +116,15 @@ impl Routes {
         let why = match netlink(|netlink| netlink.add_neighbours_route(index, source, prefix)) {
             Ok(Added::New) => None,
             _ if !seen => return,
-            Ok(Added::Already) => Some("it is there, but a rule or another route goes before it".to_owned()),
-            Err(why) => Some(why),
+            Ok(Added::Already) => Some("the route exists, but an ip rule or another route overrides it".to_owned()),
+            Err(error) => Some(error.to_string()),
         };
         addresses.ledger.record(fight, now);
         let route = spell_route(&format!("{first}/{prefix}"), Way::Neighbour { index });
         if why.is_none() {
             ips.iter().for_each(|ip| addresses.ledger.repaired((*ip).into()));
-            let text = format!("the route to the neighbours of {ip} ({route}) was removed by somebody else");
-            addresses.reporter.log(Level::Warn, format!("{text}; it is put back"));
+            let text = format!("the subnet route of {ip} ({route}) was removed by another program");
+            addresses.reporter.log(Level::Warn, format!("{text}; restored it"));
         }
         let lost = why.is_some().then_some(LostRoute { route, address: Some(ip.into()), why });
         if let (Some(None), Some(lost)) = (self.subnets.insert(subnet, lost.clone()), lost) {
@@ -142,8 +147,8 @@ fn held_subnets(addresses: &mut Addresses) -> BTreeMap<Subnet, Vec<Ipv4Addr>> {
     subnets
 }
 
-/// How an answer from `ip` would reach a neighbour. Tries a few, because some may be this machine itself.
-fn way_to_neighbours(Subnet { first, prefix, .. }: Subnet, ip: Ipv4Addr) -> Result<Option<Way>, String> {
+/// Looks up the route from `ip` to its subnet. Tries several destinations, because some may be local.
+fn way_to_neighbours(Subnet { first, prefix, .. }: Subnet, ip: Ipv4Addr) -> Result<Option<Way>, NetworkError> {
     let hosts = first.to_bits() + 1..first.to_bits() | (u32::MAX >> prefix);
     let near = (1..=8).map(|n| ip.to_bits() ^ n).filter(|to| hosts.contains(to));
     let mut ways = near.map(|to| netlink(|netlink| netlink.way(Some(ip), Ipv4Addr::from_bits(to))));

@@ -1,7 +1,7 @@
-//! Telling the neighbours that addresses are here: gratuitous ARP and unsolicited neighbour advertisements.
-//! Not here: which addresses (addresses.rs), how many frames that may cost (pace.rs).
+//! Announces service addresses by gratuitous ARP and unsolicited neighbour advertisements.
 
 use super::pace::PACE;
+use crate::hands::network::error::NetworkError;
 use crate::hands::network::snapshot::Snapshot;
 use crate::hands::tick;
 use std::collections::BTreeMap;
@@ -19,12 +19,13 @@ pub const REPEATS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(
 pub struct Announcers(BTreeMap<u32, Announcer>);
 
 impl Announcers {
-    /// `ips_on` gives the addresses of an interface, each with the number of its earlier announcements.
+    /// Announces addresses on all interfaces. `ips_on` returns those of one interface, each with the number of its
+    /// earlier announcements.
     pub fn send(
         &mut self,
         snapshot: &Snapshot,
         mut ips_on: impl FnMut(u32) -> Vec<(IpAddr, u32)>,
-    ) -> Result<(), String> {
+    ) -> Result<(), NetworkError> {
         let mut result = Ok(());
         for interface in snapshot.interfaces.iter().filter(|interface| interface.up && interface.is_ethernet()) {
             let ips = ips_on(interface.index);
@@ -33,12 +34,12 @@ impl Announcers {
             }
             let frames = PACE.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, tick::now()));
             let send = |socket: &Announcer| frames.iter().try_for_each(|(ip, form)| socket.announce_as(*ip, *form));
-            // A full queue cuts the burst. The next repetition brings the rest.
+            // A full queue truncates the burst, and the next repetition makes up for it.
             if let Err(error) = self.open(interface).and_then(send)
                 && error.kind() != io::ErrorKind::WouldBlock
             {
                 self.0.remove(&interface.index);
-                result = Err(format!("addresses cannot be announced on {}: {error}", interface.name));
+                result = Err(NetworkError::Announce { interface: interface.name.clone(), error: error.into() });
             }
         }
         result

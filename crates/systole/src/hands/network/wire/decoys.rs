@@ -1,5 +1,5 @@
-//! Decoys are addresses that nobody should have. A machine that answers for them answers for everybody (proxy ARP), so its
-//! answers prove nothing. Pure. Not here: asking for them (asker.rs).
+//! Detects proxy ARP with decoys: random addresses that no host should have. A host that answers for them answers for
+//! every address, so its replies prove nothing.
 
 use super::Mac;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 const DECOYS: usize = 3;
 /// A proxy answers for this many decoys. A single one may belong to a host that we do not know.
 pub const PROXY_AT: usize = 2;
-/// In a smaller network no address can be taken as unused.
+/// The smallest subnet, in host bits, in which a random address is likely to be unused.
 const HOST_BITS_MIN: u8 = 4;
-/// A network may be full of known addresses, so the search has an end.
+/// The limit on random draws, because every address of a subnet may be in use.
 const DRAWS: usize = 64;
-/// Any sender can invent hardware addresses.
+/// The limit on tracked hosts, because MAC addresses can be forged.
 const SUSPECTS_MAX: usize = 64;
 
 /// Draws decoys from the network of `ip`.
@@ -41,6 +41,7 @@ pub fn draw(ip: IpAddr, prefix: u8, is_used: impl Fn(&IpAddr) -> bool, random: i
 #[derive(Debug, Default)]
 pub struct Suspects(BTreeMap<Mac, Suspect>);
 
+/// The decoys that one host has answered for, and when.
 #[derive(Debug)]
 pub struct Suspect {
     pub decoys: BTreeSet<IpAddr>,
@@ -49,6 +50,7 @@ pub struct Suspect {
 }
 
 impl Suspects {
+    /// Records a reply for a decoy.
     pub fn record(&mut self, mac: Mac, decoy: IpAddr, now: Instant) {
         if self.0.len() < SUSPECTS_MAX || self.0.contains_key(&mac) {
             let suspect = self.0.entry(mac).or_insert(Suspect { decoys: BTreeSet::new(), first: now, last: now });
@@ -57,14 +59,17 @@ impl Suspects {
         }
     }
 
+    /// Returns the record of a host that has answered for any decoy.
     pub fn get(&self, mac: Mac) -> Option<&Suspect> {
         self.0.get(&mac)
     }
 
+    /// Whether the host has answered for enough decoys to be an ARP proxy.
     pub fn is_proxy(&self, mac: Mac) -> bool {
         self.get(mac).is_some_and(|suspect| suspect.decoys.len() >= PROXY_AT)
     }
 
+    /// Drops the hosts that have not answered for a decoy within `silence`.
     pub fn forget_after(&mut self, silence: Duration, now: Instant) {
         self.0.retain(|_, suspect| now.duration_since(suspect.last) < silence);
     }

@@ -1,5 +1,5 @@
-//! How many ARP frames leave an interface in a second. Switches that inspect ARP shut a port at fifteen, and a node that has just
-//! taken an address would be cut off by its own questions and announcements. Not here: what is asked and announced.
+//! The ARP rate limit per interface. Switches with ARP inspection disable a port at 15 frames per second, so a node
+//! could cut itself off with its probes and announcements during a failover.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use systole_sys::announce::Form;
 
-/// One below what shuts a port.
+/// The frames per second, one below the switches' threshold.
 const LIMIT: usize = 14;
 /// How long a probe waits for others to begin.
 const GATHER: Duration = Duration::from_millis(3);
@@ -18,32 +18,32 @@ thread_local! {
     pub static PACE: RefCell<Pace> = RefCell::default();
 }
 
-/// What a question may cost the others.
+/// The priority of a probe under the rate limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Need {
-    /// Helpful.
+    /// The probe is optional.
     Low,
     Normal,
-    /// Without it the answer would be wrong.
+    /// The result would be wrong without the probe, so it bypasses the limit.
     Must,
 }
 
-/// Frames that helpful questions leave to better ones.
+/// The frames that optional probes leave for more important ones.
 const BETTER: usize = 4;
 
-/// The newest frames of each interface, by its number.
+/// The rate limiter, with the recent frames of each interface by index.
 #[derive(Debug, Default)]
 pub struct Pace(BTreeMap<u32, Port>);
 
 #[derive(Debug, Default)]
 struct Port {
     sent: VecDeque<Instant>,
-    /// What the last question left for announcements that are still to come.
+    /// The frames that the last probe reserved for upcoming announcements.
     spared: usize,
     needed: usize,
 }
 
-/// The frames that a probe cannot do without: one question, and then the announcement of each of its addresses.
+/// A reservation of the frames that a failover needs: one probe, and one announcement per address.
 #[derive(Debug)]
 pub struct Needed {
     index: u32,
@@ -51,13 +51,14 @@ pub struct Needed {
 }
 
 impl Needed {
+    /// Reserves frames on an interface until the value is dropped.
     pub fn on(index: u32, addresses: usize) -> Needed {
         let frames = addresses + 1;
         PACE.with_borrow_mut(|pace| pace.0.entry(index).or_default().needed += frames);
         Needed { index, frames }
     }
 
-    /// Groups that are asked for in the same moment are in the count before the first question leaves.
+    /// Waits until groups that are probed at the same time have all made their reservations.
     pub async fn gather(of: &[Needed]) {
         let count = || of.iter().map(|needed| Needed::all_on(needed.index)).sum::<usize>();
         let mut before = 0;
@@ -67,7 +68,7 @@ impl Needed {
         }
     }
 
-    /// Of all probes that are under way on that interface.
+    /// Returns the frames reserved by all running probes on an interface.
     pub fn all_on(index: u32) -> usize {
         PACE.with_borrow(|pace| pace.0.get(&index).map_or(0, |port| port.needed))
     }
@@ -92,7 +93,7 @@ impl Pace {
         sent.drain(..sent.len().saturating_sub(LIMIT));
     }
 
-    /// May a question leave now, with room left for `spared` frames? Then it counts.
+    /// Whether a probe may be sent while leaving room for `spared` frames. If so, counts it.
     pub fn may(&mut self, index: u32, spared: usize, need: Need, now: Instant) -> bool {
         let used = self.lately(index, now) + spared;
         let may = match need {
@@ -107,15 +108,16 @@ impl Pace {
         may
     }
 
-    /// The frames that announce these addresses. Each gets one whatever the limit, or nobody would reach it. Its second form
-    /// follows if there is room, and otherwise leads the next announcement. With more addresses than the limit, all frames leave.
+    /// Returns the frames that announce these addresses. Each address gets one regardless of the limit, or it would be
+    /// unreachable. Its other form (request or reply) follows if there is room, and otherwise goes first next time.
+    /// With more addresses than the limit, all frames are sent.
     pub fn announcements(&mut self, index: u32, ips: &[(IpAddr, u32)], now: Instant) -> Vec<(IpAddr, Form)> {
         let form = |turn: u32| if turn.is_multiple_of(2) { Form::Request } else { Form::Reply };
         let arp = ips.iter().filter(|(ip, _)| ip.is_ipv4());
         let count = arp.clone().count();
         let lately = self.lately(index, now);
         let Port { spared, .. } = self.0.entry(index).or_default();
-        // Two frames were left for each address, and the others need their first one more than these need their second.
+        // Two frames were reserved per address. The first frames of other groups take priority over our second ones.
         *spared = if lately == 0 { 0 } else { spared.saturating_sub(2 * count) };
         let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *spared / 2) };
         let first = ips.iter().map(|(ip, turn)| (*ip, form(*turn)));

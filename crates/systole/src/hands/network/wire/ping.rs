@@ -1,5 +1,4 @@
-//! Does a host answer an ICMP echo request from one of our addresses?
-//! Not here: the ping nodes as witnesses of this node's network (heart).
+//! Pings a host from a chosen local address.
 
 use crate::hands::network::sockets::Arrivals;
 use std::net::Ipv4Addr;
@@ -9,6 +8,7 @@ use systole_sys::icmp::Echo;
 const TRIES: u16 = 3;
 const TIMEOUT: Duration = Duration::from_millis(300);
 
+/// Whether `host` answers one of three pings from the address `from`.
 pub async fn answers(host: Ipv4Addr, from: Ipv4Addr) -> std::io::Result<bool> {
     let mut echo = Echo::open_at((std::process::id() & 0xffff) as u16, from)?;
     let arrivals = Arrivals::at(&echo)?;

@@ -1,5 +1,4 @@
-//! Questions to real listeners that answer, fail, hang or are not there.
-//! Not here: when they are asked.
+//! Tests of health checks against real listeners.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use std::net::Ipv4Addr;
@@ -18,7 +17,7 @@ async fn answered(with: &str, expect: Option<Expect>) -> Result<(), String> {
     let page = page(&listener, expect);
     let serve = async {
         let (mut stream, _) = listener.accept().await.unwrap();
-        // All of it: what is left unread when a socket is closed becomes a reset.
+        // Read the whole request, because closing a socket with unread data sends a reset.
         let mut question = Vec::new();
         while !question.ends_with(b"\r\n\r\n") {
             question.push(stream.read_u8().await.unwrap());
@@ -27,7 +26,7 @@ async fn answered(with: &str, expect: Option<Expect>) -> Result<(), String> {
     };
     let turn = Turn::default();
     let (answer, ()) = tokio::join!(page.ask(LIMIT, &turn), serve);
-    answer.map_err(|why| why.replace(&page.to_string(), "PAGE"))
+    answer.map_err(|why| why.to_string().replace(&page.to_string(), "PAGE"))
 }
 
 #[tokio::test]
@@ -38,8 +37,8 @@ async fn of_a_page_that_is_named_every_answer_but_a_5xx_is_a_good_one() {
     let failed = "HTTP/1.1 500 Internal Server Error\r\n\r\n";
     assert_eq!(answered(failed, None).await, Err("PAGE answers 500 Internal Server Error".to_owned()));
     assert_eq!(answered("HTTP/1.1 503\r\n", None).await, Err("PAGE answers 503".to_owned()));
-    assert_eq!(answered("SSH-2.0-x\r\n", None).await, Err("what answers at PAGE is no web server".to_owned()));
-    assert_eq!(answered(&"x".repeat(5000), None).await, Err("what answers at PAGE is no web server".to_owned()));
+    assert_eq!(answered("SSH-2.0-x\r\n", None).await, Err("PAGE did not send an HTTP response".to_owned()));
+    assert_eq!(answered(&"x".repeat(5000), None).await, Err("PAGE did not send an HTTP response".to_owned()));
 }
 
 #[tokio::test]
@@ -61,10 +60,13 @@ async fn an_ipv6_address_is_named_as_a_strict_server_wants_it() {
 async fn what_is_expected_must_come() {
     let page = "HTTP/1.1 200 OK\r\n\r\n<h1>all is well</h1>";
     assert_eq!(answered(page, Some(Expect::Status(200))).await, Ok(()));
-    assert_eq!(answered(page, Some(Expect::Status(204))).await, Err("PAGE answers 200 OK, and not 204".to_owned()));
+    assert_eq!(answered(page, Some(Expect::Status(204))).await, Err("PAGE answers 200 OK, expected 204".to_owned()));
     assert_eq!(answered("HTTP/1.1 503 x\r\n", Some(Expect::Status(503))).await, Ok(()));
     assert_eq!(answered(page, Some(Expect::Text("well".into()))).await, Ok(()));
-    assert_eq!(answered(page, Some(Expect::Text("ill".into()))).await, Err("PAGE does not say \"ill\"".to_owned()));
+    assert_eq!(
+        answered(page, Some(Expect::Text("ill".into()))).await,
+        Err("the response from PAGE does not contain \"ill\"".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -73,12 +75,12 @@ async fn nobody_there_is_no_answer_and_an_open_port_is_one() {
     let port = listener.local_addr().unwrap().port();
     let question = Question::Port { host: "127.0.0.1".into(), port };
     let turn = Turn::default();
-    assert_eq!(question.ask(LIMIT, &turn).await, Ok(()));
-    // Taken, so that nobody else begins to listen there.
+    question.ask(LIMIT, &turn).await.unwrap();
+    // Reserve the port, so that no other test listens on it.
     let silent = TcpSocket::new_v4().unwrap();
     silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let question = Question::Port { host: "127.0.0.1".into(), port: silent.local_addr().unwrap().port() };
-    assert!(question.ask(LIMIT, &turn).await.unwrap_err().contains("refused"));
+    assert!(question.ask(LIMIT, &turn).await.unwrap_err().to_string().contains("refused"));
 }
 
 #[tokio::test]
@@ -97,7 +99,7 @@ async fn tls_is_told_from_anything_else() {
         let (answer, ()) = tokio::join!(question.ask(LIMIT, &turn), serve);
         assert_eq!(answer.is_ok(), wanted, "{answer:?}");
     }
-    // The lengths in the hello are its own.
+    // The length fields must match the size of the ClientHello.
     assert_eq!(usize::from(CLIENT_HELLO[4]), CLIENT_HELLO.len() - 5);
     assert_eq!(usize::from(CLIENT_HELLO[8]), CLIENT_HELLO.len() - 9);
 }
@@ -105,13 +107,13 @@ async fn tls_is_told_from_anything_else() {
 #[tokio::test]
 async fn processes_and_programs() {
     let turn = Turn::default();
-    let ask = async |question: Question| question.ask(LIMIT, &turn).await;
+    let ask = async |question: Question| question.ask(LIMIT, &turn).await.map_err(|error| error.to_string());
     let own = std::env::current_exe().unwrap().display().to_string();
     assert_eq!(ask(Question::Process { name: own }).await, Ok(()));
     let none = Question::Process { name: "/no/such/program".into() };
-    assert_eq!(ask(none).await, Err("no process /no/such/program runs".to_owned()));
+    assert_eq!(ask(none).await, Err("the process /no/such/program is not running".to_owned()));
     assert_eq!(ask(Question::Program { path: "/bin/true".into() }).await, Ok(()));
     let failed = ask(Question::Program { path: "/bin/false".into() }).await.unwrap_err();
-    assert!(failed.starts_with("/bin/false gave "), "{failed}");
-    assert!(ask(Question::Program { path: "/no/such".into() }).await.unwrap_err().contains("cannot be run"));
+    assert!(failed.starts_with("/bin/false failed with "), "{failed}");
+    assert!(ask(Question::Program { path: "/no/such".into() }).await.unwrap_err().contains("cannot run /no/such"));
 }

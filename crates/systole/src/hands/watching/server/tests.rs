@@ -1,4 +1,4 @@
-//! Servers that live, stand still, are busy or are not there.
+//! Tests with web servers that are healthy, frozen, busy or absent.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{VirtualTime, cable, in_private_network, until};
@@ -13,7 +13,7 @@ const LONG: Duration = Duration::from_secs(60);
 async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
     let question = Question::guessed(at, None);
     let fault = fault(&question, at, DEADLINE, patience).await;
-    let why = fault?.replace(&question.to_string(), "PAGE");
+    let why = fault?.to_string().replace(&question.to_string(), "PAGE");
     // How many seconds have passed depends on the machine.
     let Some((before, after)) = why.split_once(" within ") else { return Some(why) };
     Some(format!("{before} within N{}", after.trim_start_matches(|c: char| c.is_ascii_digit())))
@@ -36,7 +36,7 @@ async fn whatever_it_says_and_however_late_it_lives() {
 #[tokio::test]
 async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
     let _time = VirtualTime::start();
-    // This process runs all the time, for it waits for itself.
+    // The listener belongs to the test process, which keeps getting scheduled.
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let fault = ask(listener.local_addr().unwrap(), DEADLINE * 5).await;
     assert_eq!(fault.as_deref(), Some("no answer from PAGE within N s"));
@@ -45,7 +45,7 @@ async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
 #[tokio::test]
 async fn where_nobody_listens_for_as_long_as_an_answer_may_take_none_lives() {
     let _time = VirtualTime::start();
-    // Taken, so that nobody else begins to listen there.
+    // Reserve the port, so that no other test listens on it.
     let silent = TcpSocket::new_v4().unwrap();
     silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
     let fault = ask(silent.local_addr().unwrap(), LONG).await.unwrap();
@@ -64,16 +64,16 @@ fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
         let mut perl = tokio::process::Command::new("perl");
         let mut server = perl.args(["-MIO::Socket::INET", "-e", serves]).kill_on_drop(true).spawn().unwrap();
         until("it listens", || std::net::TcpStream::connect(at).is_ok()).await;
-        assert_eq!(fault(&question, at, LONG, LONG).await, None);
+        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
         let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
         kill_process(pid, Signal::STOP).unwrap();
         until("it is stopped", || crate::machine::running::stands_still(server.id().unwrap())).await;
         let time = VirtualTime::start();
         let why = ask(at, LONG).await;
         drop(time);
-        assert_eq!(why.as_deref(), Some("no answer from PAGE within N s, and nothing of it has run meanwhile"));
+        assert_eq!(why.as_deref(), Some("no answer from PAGE within N s, and the server's processes are frozen"));
         kill_process(pid, Signal::CONT).unwrap();
-        assert_eq!(fault(&question, at, LONG, LONG).await, None);
+        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
         server.kill().await.unwrap();
     });
 }

@@ -1,5 +1,5 @@
-//! Units whose work is done by others, or by nobody who can be seen: umbrellas, targets, containers, what a socket starts.
-//! One systemd has them all.
+//! Tests of units without a main process: umbrella services, targets, containers and socket-activated services. They
+//! share one systemd.
 use super::*;
 use crate::hands::services::What;
 use std::sync::Mutex;
@@ -8,10 +8,10 @@ use tokio::task::JoinHandle;
 /// As Debian's postgresql.service; its servers are units of their own.
 const UMBRELLA: &str = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
 const SERVER: &str = "[Service]\nType=exec\nExecStart=/bin/sleep infinity\n";
-/// As Debian's postgresql@.service, whose failed start is no failure of the command, on data that cannot be read.
+/// Imitates Debian's postgresql@.service with unreadable data. It ignores the exit code of its start command.
 const BROKEN: &str = "[Service]\nType=forking\nPIDFile=/run/none.pid\nExecStart=-/bin/false\n";
 
-/// The head of each, and the rest.
+/// Each unit's name, its `[Unit]` settings and its other sections.
 const UNITS: &[(&str, &str, &str)] = &[
     ("base.service", "Wants=base@one.service helper.service", UMBRELLA),
     ("helper.service", "", SERVER),
@@ -93,7 +93,7 @@ impl Bed {
         assert!(ended.status.success(), "{words}: {ended:?}");
     }
 
-    /// From the moment that it is known to run.
+    /// Starts monitoring a unit, and returns after the first report.
     async fn watch(&self, unit: Arc<Unit>, patience: Duration) -> Watched {
         let told = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&told);
@@ -120,7 +120,7 @@ async fn a_unit_without_a_process_is_judged_by_those_that_do_its_work() {
     let systemd = boot(&files.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>());
     let bed = &Bed { bus: bus(&systemd), systemd };
     bed.ctl("systemctl enable idle.socket");
-    // Each waits most of its time.
+    // The cases mostly wait, so run them concurrently.
     tokio::join!(
         an_umbrella(bed),
         one_of_two(bed),
@@ -140,7 +140,10 @@ async fn an_umbrella(bed: &Bed) {
     assert_eq!(bed.state("base").await, State::Running);
     assert!(!watched.end.is_finished(), "a restart by hand is no failure");
     bed.ctl("systemctl kill -sKILL --kill-who=main base@one");
-    assert_eq!(watched.end().await, "base@one.service has ended: signal (see: systemctl status base@one.service)");
+    assert_eq!(
+        watched.end().await,
+        "base@one.service exited with result 'signal' (see: systemctl status base@one.service)"
+    );
     assert_eq!(bed.state("base").await, State::Stopped);
     bed.start("base").await.unwrap();
     assert_eq!(bed.state("base").await, State::Running);
@@ -151,12 +154,12 @@ async fn an_umbrella(bed: &Bed) {
     assert_eq!(bed.state("helper").await, State::Running, "who made them has not bound it to the umbrella");
 
     let why = bed.start("bad").await.unwrap_err();
-    let wanted = "start of bad.service started nothing that runs: bad@one.service has ended: protocol \
+    let wanted = "start of bad.service left nothing running: bad@one.service exited with result 'protocol' \
                   (see: systemctl status bad@one.service)";
     assert_eq!(why, wanted);
 }
 
-/// A server that never runs on this machine, as a tunnel to a partner of long ago, keeps nobody from the others.
+/// An instance that never runs on this node, such as an obsolete VPN tunnel, does not fail the whole unit.
 async fn one_of_two(bed: &Bed) {
     bed.start("two").await.unwrap();
     let degraded = "two@bad.service is failed".to_owned();
@@ -164,7 +167,10 @@ async fn one_of_two(bed: &Bed) {
     let watched = bed.watch_long("two").await;
     watched.is_told(Some(What::Degraded(degraded))).await;
     bed.ctl("systemctl kill -sKILL two@good");
-    assert_eq!(watched.end().await, "two@good.service has ended: signal (see: systemctl status two@good.service)");
+    assert_eq!(
+        watched.end().await,
+        "two@good.service exited with result 'signal' (see: systemctl status two@good.service)"
+    );
 }
 
 async fn a_target(bed: &Bed) {
@@ -175,7 +181,7 @@ async fn a_target(bed: &Bed) {
         assert_eq!(bed.state("shop.target").await, State::Running);
         let watched = bed.watch_long("shop.target").await;
         bed.ctl(&format!("systemctl kill -sKILL {part}"));
-        assert!(watched.end().await.starts_with(&format!("{part}.service has ended: signal")));
+        assert!(watched.end().await.starts_with(&format!("{part}.service exited with result 'signal'")));
     }
     bed.start("shop.target").await.unwrap();
     bed.stop("shop.target").await;
@@ -190,12 +196,12 @@ async fn what_nobody_sees(bed: &Bed) {
     watched.is_told(Some(What::NotWatched)).await;
     watched.end.abort();
 
-    // systemd calls both exited; what a script has left in the control group is seen all the same.
+    // systemd shows both units as exited, but the script's daemon is found in the control group.
     bed.start("script").await.unwrap();
     let watched = bed.watch_long("script").await;
     watched.is_told(None).await;
     bed.ctl("systemctl kill -sKILL script");
-    assert_eq!(watched.end().await, "script.service has no process any more (see: systemctl status script.service)");
+    assert_eq!(watched.end().await, "script.service has no processes left (see: systemctl status script.service)");
 }
 
 async fn what_hangs(bed: &Bed) {
@@ -206,7 +212,7 @@ async fn what_hangs(bed: &Bed) {
     let told = Arc::clone(&watched.told);
     let why = watched.end().await;
     assert_eq!(told.lock().unwrap().last(), Some(&Some(What::OnItsWay("deactivating".to_owned()))));
-    assert!(why.starts_with("hangs.service is deactivating for 0 s, and nobody here has asked for that"), "{why}");
+    assert!(why.starts_with("hangs.service has been deactivating for 0 s, which Systole did not request"), "{why}");
     // systemd would wait for ever.
     hangs.act(Action::Stop, &Limits::default()).await.unwrap();
     assert_eq!(bed.state("hangs").await, State::Stopped);
@@ -217,7 +223,7 @@ async fn what_a_socket_starts(bed: &Bed) {
     bed.start("idle").await.unwrap();
     let watched = bed.watch_long("idle").await;
     for round in 1..=2 {
-        // It answers, and has nothing more to do.
+        // The service handles one request and exits.
         std::fs::write(bed.systemd.path("/run/idle"), "x\n").unwrap();
         let served = || std::fs::read_to_string(bed.systemd.path("/run/served")).ok();
         until("the request is served", || served() == Some("x\n".repeat(round))).await;
@@ -226,8 +232,8 @@ async fn what_a_socket_starts(bed: &Bed) {
     assert!(!watched.end.is_finished(), "a good end is no failure");
     bed.ctl("systemctl stop idle.socket");
     let why = watched.end().await;
-    assert_eq!(why, "idle.service has ended, and idle.socket does not listen (see: systemctl status idle.socket)");
-    // Its clients are back with the service.
+    assert_eq!(why, "idle.service exited, and idle.socket is not listening (see: systemctl status idle.socket)");
+    // Starting the service restarts its socket.
     bed.start("idle").await.unwrap();
     assert_eq!(bed.state("idle.socket").await, State::Running);
 }

@@ -1,7 +1,7 @@
-//! Units that could not be started, as systemd has read them.
+//! Tests of the preflight check for units.
 use super::*;
 
-/// As nginx: it looks at its settings, and starts nothing, when it is called with -t.
+/// Imitates nginx, which only tests its configuration when called with -t.
 const NGINX: &str = "#!/bin/sh\ncase $* in\n'-t -q -c /etc/good.conf') exit 0 ;;\n\
                      -t*) echo \"nginx: [emerg] unknown directive in $4\"; exit 1 ;;\nesac\ntouch /run/started\n";
 
@@ -31,12 +31,13 @@ async fn a_unit_that_could_not_be_started_says_why_and_is_not_started() {
         ("maybe", None),
         ("some.target", None),
         ("spoilt", Some("exit code 1: nginx: [emerg] unknown directive in /etc/bad.conf")),
-        ("gone", Some("/usr/sbin/none is not there")),
-        ("nonsense", Some("the file of nonsense.service has a fault: ")),
+        ("gone", Some("/usr/sbin/none does not exist")),
+        ("nonsense", Some("systemd cannot load nonsense.service: ")),
         ("nosuch", Some("there is no unit nosuch.service")),
         ("good2", Some("good2.service is masked (systemctl unmask good2.service)")),
     ] {
-        let said = Unit::new(name, bus.clone()).startable(Limits::default().monitor).await;
+        let said =
+            Unit::new(name, bus.clone()).startable(Limits::default().monitor).await.map_err(|error| error.to_string());
         match why {
             None => assert_eq!(said, Ok(()), "{name}"),
             Some(why) => assert!(said.as_ref().is_err_and(|said| said.contains(why)), "{name}: {said:?}"),

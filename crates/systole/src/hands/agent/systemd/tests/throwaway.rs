@@ -1,5 +1,4 @@
-//! A real systemd in private namespaces (throwaway.sh), for the tests here and for those of the whole program.
-//! Not here: units.
+//! A real systemd in private namespaces (throwaway.sh), shared by unit tests and end-to-end tests.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::path::{Path, PathBuf};
@@ -8,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
-/// What is booted: nothing but the bus.
+/// The boot target, which starts only D-Bus.
 const TARGET: &str = "[Unit]\nRequires=dbus.socket\nWants=dbus.service\nAfter=dbus.socket\nAllowIsolate=yes\n";
 
 /// One throw-away systemd; dropping it ends it and all that runs in it.
@@ -45,7 +44,7 @@ impl Throwaway {
         let top = Command::new("findmnt").args(["-n", "-t", "cgroup2", "-o", "TARGET"]).output().unwrap().stdout;
         let top = String::from_utf8(top).unwrap();
         let cgroup = Path::new(top.lines().next().expect("no cgroup2 is mounted")).join(&name);
-        // A test that is killed drops nothing.
+        // A killed test runs no destructors, so let the kernel kill the child.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "sh"]).arg(dir.path().join("throwaway.sh")).arg(dir.path()).arg(&name);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
@@ -58,7 +57,7 @@ impl Throwaway {
         let parent = self.child.id();
         let children = format!("/proc/{parent}/task/{parent}/children");
         let booted = soon(|| {
-            // While the script is still at work its children are others, in the root of this machine.
+            // During set-up the script has other children, which still see the host's root.
             let text = std::fs::read_to_string(&children).unwrap_or_default();
             self.systemd = text.trim().parse().unwrap_or_default();
             // The socket is there a moment before anybody listens on it.
@@ -102,7 +101,7 @@ impl Drop for Throwaway {
     }
 }
 
-/// Waits until a condition holds, not for ever; says whether it did.
+/// Waits up to a minute for a condition, and returns whether it was met.
 pub fn soon(mut condition: impl FnMut() -> bool) -> bool {
     let end = Instant::now() + Duration::from_secs(60);
     while !condition() {

@@ -1,4 +1,4 @@
-//! Leases end by themselves, and only those that were granted.
+//! Tests of granting, extending and expiring address leases.
 
 use super::*;
 use crate::hands::network::testing::spec;
@@ -35,9 +35,7 @@ fn a_lease_that_is_not_renewed_ends() {
     let mut leases = granted(0);
     leases.grant(IP, 1);
     assert_eq!(state(&leases), (true, Some(2)), "an older grant changes nothing");
-    assert!(
-        granted(1500).admit(&[spec("192.0.2.7")]).is_err_and(|why| why.starts_with("192.0.2.7: heart has not run"))
-    );
+    assert_eq!(granted(1500).admit(&[spec("192.0.2.7")]), Err(NetworkError::LeaseExpired(IP)));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What a script took from this machine by a source is back when the address goes without the script.
+//! Tests of restoring routes after their source address is removed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -11,14 +11,14 @@ use tokio::sync::mpsc::UnboundedReceiver;
 const DEFAULT: &str = "default via 10.9.0.2 dev left";
 const NEIGHBOURS: &str = "10.9.0.0/24 dev left proto kernel scope link src 10.9.0.1";
 
-/// A life of this program that has taken up what the last one left.
+/// Starts an incarnation that recovers the routes of the previous one.
 fn life(run_dir: &Path) -> (Network, UnboundedReceiver<Report>) {
     let (network, reports) = node(None);
     network.addresses.lock().source_routes.recover(run_dir);
     (network, reports)
 }
 
-/// As Debian's IPsrcaddr does it.
+/// Changes the routes as Debian's IPsrcaddr does.
 fn script_starts() {
     ip("route replace 10.9.0.0/24 dev left proto kernel src 10.9.0.7");
     ip("route change default via 10.9.0.2 dev left src 10.9.0.7");
@@ -43,10 +43,10 @@ fn routes_from_an_address_that_goes_without_its_script_are_back() {
         assert_eq!(routes(), [DEFAULT, NEIGHBOURS]);
         let told = logged(&mut reports);
         assert!(
-            told.iter().any(|text| text.contains("default via 10.9.0.2 dev left went away with 10.9.0.7")),
+            told.iter().any(|text| text.contains("default via 10.9.0.2 dev left was removed with its source address 10.9.0.7")),
             "{told:?}"
         );
-        // Nobody is there when the kernel takes the address away.
+        // The address disappears while no daemon is running.
         network.take(&specs).await.unwrap();
         script_starts();
         network.addresses.lock().source_routes.learn(&specs);

@@ -1,4 +1,4 @@
-//! A kernel that refuses lifetimes: the real one, asked for a lifetime of zero.
+//! Tests of rejected lifetimes. The real kernel rejects a lifetime of zero.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{FOREVER, Fixed};
@@ -8,7 +8,7 @@ use crate::hands::work::Report;
 use systole_sys::wait::monotonic_ns;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The next list, and the lines of the log before it.
+/// Returns the next list of permanent addresses, and the log lines before it.
 async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<String>) {
     let mut lines = Vec::new();
     loop {
@@ -32,7 +32,7 @@ fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() 
                 assert!(shown.contains(net), "{shown}");
                 !shown.contains("valid_lft forever")
             };
-            // Refused when it is added.
+            // The lifetime is rejected when the address is added.
             network.addresses.lock().writer.longest_s = 0;
             network.take(&specs).await.unwrap();
             assert!(!ends());
@@ -43,23 +43,23 @@ fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() 
                 lines.len() == 1 && lines[0].contains(&format!("lifetime for {} on left", specs[0].ip)),
                 "{lines:?}"
             );
-            // Still refused, which is nothing new; then taken.
+            // A repeated rejection is not reported. Then the lifetime is accepted.
             network.addresses.lock().renew(&specs, monotonic_ns());
             assert!(!ends());
             network.addresses.lock().writer.longest_s = FOREVER;
             network.addresses.lock().renew(&specs, monotonic_ns());
             assert!(ends());
             assert_eq!(next(&mut reports).await, (vec![], vec![]));
-            // Refused when it is renewed: it does not go away at the end of what it has.
+            // A rejected renewal makes the address permanent, so that it does not expire.
             network.addresses.lock().writer.longest_s = 0;
             network.addresses.lock().renew(&specs, monotonic_ns());
             assert!(!ends());
             assert_eq!(next(&mut reports).await.0.len(), 1);
-            // Given up.
+            // Releasing the address clears the finding.
             network.release(&specs).unwrap();
             assert_eq!(next(&mut reports).await, (vec![], vec![]));
         }
-        // One that is there already, with an end that somebody else gave it.
+        // The address already exists, with a lifetime that another program set.
         ip("addr add 10.9.0.8/24 dev left valid_lft 600 preferred_lft 600");
         network.take(&[spec("10.9.0.8/24/left")]).await.unwrap();
         let shown = ip("-o addr show dev left to 10.9.0.8");

@@ -1,4 +1,4 @@
-//! Two machines that are about to take the same groups in the same moment, behind a switch that drops questions without a sender.
+//! Tests of two nodes that race for the same groups, behind a switch that drops ARP requests without a sender.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::{DROP_UNNAMED, Probed};
 use crate::hands::network::Network;
@@ -15,7 +15,7 @@ use tokio::sync::Barrier;
 
 const SPAN: Duration = Duration::from_millis(900);
 
-/// One of the two.
+/// One of the two racing nodes.
 struct Machine {
     network: Network,
     groups: Vec<[AddressSpec; 1]>,
@@ -27,7 +27,7 @@ impl Machine {
         Machine { network: node(None).0, groups }
     }
 
-    /// Asks for all at once, and keeps those that nobody else has or wants.
+    /// Probes all groups at once, and keeps those that no other host has or wants.
     async fn asks(&mut self) {
         let mut rounds = tokio::task::JoinSet::new();
         for group in self.groups.clone() {
@@ -37,7 +37,7 @@ impl Machine {
         self.groups = rounds.join_all().await.into_iter().flatten().collect();
     }
 
-    /// As many as it takes then.
+    /// Takes the groups that are still free, and returns their number.
     async fn takes(&self) -> usize {
         let mut taken = 0;
         for group in &self.groups {
@@ -60,7 +60,7 @@ async fn takes_in_turn(machine: &Machine, goes_first: bool, both: &Barrier) -> u
     taken
 }
 
-/// The second machine, which begins when it has heard `heard` questions for one address.
+/// Runs the second node, which starts after receiving `heard` requests for one address.
 fn second(groups: u8, heard: usize, goes_first: bool, wire: &Prober, both: &Barrier, clock: Lockstep) -> usize {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let _time = VirtualTime::in_lockstep(clock);
@@ -77,14 +77,14 @@ fn second(groups: u8, heard: usize, goes_first: bool, wire: &Prober, both: &Barr
     })
 }
 
-/// How many groups each of the two took. `first`: the first one takes first. `stall`: it stands still before that.
+/// Returns how many groups each node took. The first node stalls for `stall`, and goes first if `first` is set.
 ///
 /// Each machine needs a thread for its network namespace. Their virtual clocks run in lockstep.
 fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
     let (tell, told) = std::sync::mpsc::channel();
     in_private_network(move || async move {
         cable();
-        // The lower one goes first.
+        // The lower MAC address wins.
         ip("link set left address 02:00:00:00:00:01");
         ip("link set right address 02:00:00:00:00:02");
         let other = Far::with(&["10.9.0.2/24"]);
@@ -113,7 +113,7 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
     told.recv().unwrap()
 }
 
-/// However few questions a busy second has room for, and also when one of them missed all of the other one's.
+/// This holds under the ARP rate limit, and even if one node missed all requests of the other.
 #[test]
 fn of_two_that_take_many_groups_each_is_taken_once() {
     for (groups, heard, first) in [(5, 1, true), (5, 2, false), (5, 2, true), (9, 1, false), (40, 1, true)] {

@@ -1,4 +1,4 @@
-//! What becomes news, what is answered, what is over; in made-up time.
+//! Tests of conflict tracking, in simulated time.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -25,7 +25,7 @@ fn a_claim_is_answered_at_once_and_then_not_more_than_once_in_ten_seconds() {
     let at = |ms| start + Duration::from_millis(ms);
     let answered: Vec<u64> = (0..300).map(|n| n * 100).filter(|ms| book.record(ip(7), MAC, 0, at(*ms))).collect();
     assert_eq!(answered, [0, 10_000, 20_000]);
-    // Another one with the same address changes nothing of that; another address is its own affair.
+    // The rate limit is per address, whichever host claims it.
     assert!(!book.record(ip(7), [2, 0, 0, 0, 0, 9], 0, at(29_950)));
     assert!(book.record(ip(8), MAC, 0, at(29_950)));
 }
@@ -72,7 +72,7 @@ fn who_answers_for_nobodys_addresses_is_no_rival_but_named() {
     let at = |s| start + Duration::from_secs(s);
     book.record(ip(7), MAC, 3, at(0));
     book.suspects.record(MAC, ip(100), at(0));
-    // One such answer may be a host that nobody has told us of.
+    // A single decoy may belong to an unknown host.
     assert_eq!(news(&mut book, at(0)), []);
     book.suspects.record(MAC, ip(101), at(0));
     assert_eq!(news(&mut book, at(1)), [("all on eth3 02:00:00:00:00:01".to_owned(), false)]);

@@ -6,7 +6,7 @@ use crate::hands::network::testing::{node, spec};
 use crate::hands::testing::{cable, in_private_network, ip};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// The next word about that group, where its addresses have a place or not.
+/// Waits for the next report on a group: its interfaces, or the reason why one is missing.
 async fn next(reports: &mut UnboundedReceiver<Report>, of: GroupId) -> Result<Vec<String>, String> {
     loop {
         match reports.recv().await.unwrap() {
@@ -25,13 +25,13 @@ fn an_address_finds_its_place_whenever_that_comes_and_keeps_to_it() {
         let groups = vec![(late, vec![spec("10.8.0.50")]), (vlan, vec![spec("10.9.0.60/24/left.5")])];
         let (network, mut reports) = node(None);
         let _watchers = network.watch(groups, vec![], |_| None);
-        assert!(next(&mut reports, late).await.unwrap_err().contains("no interface here is in its network"));
+        assert!(next(&mut reports, late).await.unwrap_err().contains("no interface is in this subnet"));
         assert!(next(&mut reports, vlan).await.unwrap_err().contains("there is no interface left.5"));
         ip("link add left.5 type veth peer name other");
         assert_eq!(next(&mut reports, vlan).await, Ok(vec!["left.5".to_owned()]));
         ip("addr add 10.8.0.1/24 dev left");
         assert_eq!(next(&mut reports, late).await, Ok(vec!["left".to_owned()]));
-        // Another interface of its network changes nothing for an address that stands on this one.
+        // A present address keeps its interface when a better match appears.
         network.take(&[spec("10.8.0.50")]).await.unwrap();
         ip("link set right up");
         ip("addr add 10.8.0.2/25 dev right");
@@ -57,7 +57,7 @@ fn only_changes_of_this_nodes_own_addresses_are_told() {
                 }
             }
         };
-        // At the beginning nothing was told.
+        // The first report lists every interface.
         let mut first = [readdressed().await, readdressed().await, readdressed().await];
         first.sort();
         assert_eq!(first, ["left", "lo", "right"]);

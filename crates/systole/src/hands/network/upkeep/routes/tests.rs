@@ -1,4 +1,4 @@
-//! Routes that come and go in a private network of the kernel.
+//! Tests of route monitoring in a private network namespace.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -9,7 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 const FLUSH: &str = "route flush dev left";
 
-/// The next list, and the lines of the log before it.
+/// Returns the next list of lost routes, and the log lines before it.
 async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<LostRoute>, Vec<String>) {
     let mut lines = Vec::new();
     loop {
@@ -28,18 +28,18 @@ fn a_lost_default_route_is_named_with_the_way_back_until_it_is_there() {
         let (network, mut reports) = node(None);
         ip("route add default via 10.9.0.2");
         let follower = tokio::spawn(watch(network.addresses));
-        // Its first look.
+        // Let the first check run.
         tokio::task::yield_now().await;
         for _ in 0..2 {
             ip("route del default");
             let (lost, lines) = next(&mut reports).await;
             assert_eq!(lines, [lost[0].to_string()]);
-            assert!(lines[0].ends_with("put it back: ip route add default via 10.9.0.2 dev left"), "{lines:?}");
+            assert!(lines[0].ends_with("restore it: ip route add default via 10.9.0.2 dev left"), "{lines:?}");
             ip("route add default via 10.9.0.2 dev left");
-            let again = "there is a default route again: default via 10.9.0.2 dev left".to_owned();
+            let again = "the default route is back: default via 10.9.0.2 dev left".to_owned();
             assert_eq!(next(&mut reports).await, (vec![], vec![again]));
         }
-        // Another router is no loss; and an interface that goes takes its routes along without an event.
+        // A changed gateway is not a loss. Taking an interface down removes its routes without an event.
         ip("route replace default via 10.9.0.3");
         ip("link set left down");
         let (lost, _) = next(&mut reports).await;
@@ -52,7 +52,7 @@ fn a_lost_default_route_is_named_with_the_way_back_until_it_is_there() {
 fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
     in_private_network(|| async {
         cable();
-        // The second one is the first of its network, so the kernel made the route with it.
+        // The second address is alone in its subnet, so the kernel created the route with it.
         for word in ["10.9.0.7/24/left", "10.8.0.7/24/left"] {
             let ((network, mut reports), specs, mut routes) = (node(None), [spec(word)], Routes::default());
             network.take(&specs).await.unwrap();
@@ -69,12 +69,12 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
                 assert_eq!(repairs(), 1);
                 let said = logged(&mut reports);
                 assert!(
-                    said.len() == 1 && said[0].ends_with("was removed by somebody else; it is put back"),
+                    said.len() == 1 && said[0].ends_with("was removed by another program; restored it"),
                     "{said:?}"
                 );
                 let route = before.lines().find(|line| line.starts_with(&word[..4])).unwrap();
                 assert!(shown().contains(route), "{route} is not in {}", shown());
-                // Somebody who is faster than that finds it missing until the next look.
+                // A second removal within the rate limit is repaired only later.
                 ip(FLUSH);
                 check();
                 assert_eq!((repairs(), shown().as_str(), logged(&mut reports).len()), (1, "", 0));
@@ -106,7 +106,7 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         ip("addr flush dev left");
         ip("addr add 10.9.0.1/24 brd + dev left");
         ip("addr add 10.9.0.7/24 brd + dev left");
-        // Lost before anybody looked: on a standby, say.
+        // The route is lost before it was ever seen, as on a standby.
         ip(FLUSH);
         assert_eq!(check(), []);
         assert!(ip("route show dev left").starts_with("10.9.0.0/24 proto kernel scope link src 10.9.0.1"));
@@ -120,19 +120,19 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         ip("rule add to 10.9.0.0/24 prohibit");
         for _ in 0..2 {
             let lost = check();
-            assert!(lost[0].to_string().contains("a rule or another route goes before it"), "{lost:?}");
+            assert!(lost[0].to_string().contains("an ip rule or another route overrides it"), "{lost:?}");
             later();
         }
         assert_eq!(logged(&mut reports).len(), 1);
         ip("rule del to 10.9.0.0/24 prohibit");
         assert_eq!(check(), []);
-        assert!(logged(&mut reports)[0].starts_with("there is a route to the neighbours of 10.9.0.7 again"));
+        assert!(logged(&mut reports)[0].starts_with("the subnet route of 10.9.0.7 is back"));
         ip("rule add to 10.9.0.0/24 prohibit");
         assert_eq!(check().len(), 1);
         network.release(&specs).unwrap();
         assert_eq!(check(), [], "nobody's address");
         logged(&mut reports);
-        // Rules that were there before the address are somebody's will, too.
+        // Rules that predate the address are assumed to be intentional.
         network.take(&specs).await.unwrap();
         assert_eq!((check(), logged(&mut reports)), (vec![], vec![]));
     });
