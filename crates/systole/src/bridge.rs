@@ -1,7 +1,7 @@
 //! What crosses the socket between heart and hands: one JSON line a message, both ways.
 //! Here are the types, their encoding and heart's framing; not the sockets, not what is done with them.
 
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -80,7 +80,7 @@ pub enum ToHands {
     Found(Finding),
     /// The finding about that has ended.
     Resolved {
-        about: String,
+        about: FindingKey,
     },
     /// The configuration digest in our heartbeats; sent before `Lines` if there are two to choose from.
     Digest(u32),
@@ -215,11 +215,15 @@ const RECORD: &[u8] = b"{\"record\":";
 ///
 /// # Errors
 /// Longer than a line may be.
-pub fn record_line(entry: &Entry) -> Result<Vec<u8>, String> {
+pub fn record_line(entry: &Entry) -> std::io::Result<Vec<u8>> {
     let mut line = RECORD.to_vec();
-    serde_json::to_writer(&mut line, entry).map_err(|e| e.to_string())?;
+    serde_json::to_writer(&mut line, entry)?;
     line.extend_from_slice(b"}\n");
-    if line.len() > LINE_MAX { Err(format!("a line would have {} bytes", line.len())) } else { Ok(line) }
+    if line.len() > LINE_MAX {
+        Err(std::io::Error::other(format!("an entry of {} bytes is too long", line.len())))
+    } else {
+        Ok(line)
+    }
 }
 
 /// The line of the recording in a line from heart, if it is one.

@@ -24,9 +24,19 @@ pub struct Files {
 /// What came of looking: the findings are those of the directory, whatever is started by.
 pub struct Looked {
     pub found: Vec<Diagnostic>,
-    pub files: Result<Files, String>,
+    pub files: Result<Files, LoadError>,
 }
 
+/// Why the configuration cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("configuration error.{hint}")]
+    Invalid { hint: &'static str },
+    #[error(transparent)]
+    Keys(systole_wire::KeysError),
+}
+
+/// Loads the configuration, and falls back to the last valid one if it has errors.
 pub fn look(paths: &Paths) -> Looked {
     let sources = surroundings::sources(paths);
     let (found, files) = try_these(paths, sources.clone());
@@ -56,13 +66,13 @@ pub fn look(paths: &Paths) -> Looked {
     Looked { found, files }
 }
 
-fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files, String>) {
+fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files, LoadError>) {
     let reading = systole_config::read(&sources, &surroundings::around(paths, &sources));
     let files = match (reading.configuration, reading.authkeys) {
-        (Some(configuration), Some(authkeys)) => {
-            wire_keys(&authkeys).map(|keys| Files { configuration, keys, sources, instead: None })
-        }
-        _ => Err(format!("configuration error.{}", offer_to_fix(&reading.diagnostics))),
+        (Some(configuration), Some(authkeys)) => wire_keys(&authkeys)
+            .map(|keys| Files { configuration, keys, sources, instead: None })
+            .map_err(LoadError::Keys),
+        _ => Err(LoadError::Invalid { hint: offer_to_fix(&reading.diagnostics) }),
     };
     (reading.diagnostics, files)
 }
@@ -70,7 +80,7 @@ fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files,
 /// A sentence to append. Nothing for a missing file or right, where it cannot help.
 pub fn offer_to_fix(found: &[Diagnostic]) -> &'static str {
     let unread = found.iter().any(|found| matches!(found.code, "file-missing" | "file-unreadable"));
-    if unread { "" } else { " `systole check --fix` can mend most of it." }
+    if unread { "" } else { " `systole check --fix` can fix most errors." }
 }
 
 type Source = Result<SourceFile, Unreadable>;
@@ -83,14 +93,14 @@ fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {
 }
 
 /// The explanation for the administrator.
-fn instead(found: &[Diagnostic], why: &str, paths: &Paths) -> String {
+fn instead(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
     let errors: Vec<&Diagnostic> = found.iter().filter(|found| found.severity == Severity::Error).collect();
     // What is missing in a file mostly stands in a line that is misspelt.
     let Some(first) = errors.iter().find(|error| error.place.is_some()).or(errors.first()) else {
-        return format!("this node runs by the keys that it accepted last: {why}. Mend authkeys, then: systole reload");
+        return format!("this node uses its last valid keys: {why}. Fix authkeys, then run: systole reload");
     };
     let place = |path: &Path| match &first.place {
-        Some(place) => format!("line {} of {} is wrong: ", place.line, path.display()),
+        Some(place) => format!("error in line {} of {}: ", place.line, path.display()),
         None => String::new(),
     };
     let cure = match (&first.suggestion, first.notes.first()) {
@@ -101,10 +111,11 @@ fn instead(found: &[Diagnostic], why: &str, paths: &Paths) -> String {
     };
     let more = match errors.len() {
         1 => String::new(),
-        all => format!("; {} more with: systole check", all - 1),
+        all => format!("; `systole check` shows {} more", all - 1),
     };
     format!(
-        "this node runs by the files that it accepted last ({}), not by those of {}: {}{}{cure}{more}. Mend that, then: systole reload",
+        "this node uses its last valid configuration ({}) instead of the one in {}: {}{}{cure}{more}. Fix that, \
+         then run: systole reload",
         accepted::directory(&paths.state_dir).display(),
         paths.config().display(),
         place(&first.path),

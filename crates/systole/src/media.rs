@@ -33,6 +33,27 @@ const BURST: usize = 256;
 /// And as many bytes: the digest of one long datagram costs as much as those of two hundred beats.
 const BURST_BYTES: usize = 256 * 1024;
 
+/// Why a link cannot be opened, or a host cannot be resolved.
+#[derive(Debug, thiserror::Error)]
+pub enum LinkError {
+    #[error("cannot resolve {host} ({error}); fix name resolution or use an IP address")]
+    Unresolved { host: String, error: io::Error },
+    #[error("{0} has no IPv4 address; for IPv6, use `ucast6`")]
+    NoIpv4(String),
+    #[error("{0} has no IPv6 address; for IPv4, use `ucast`")]
+    NoIpv6(String),
+    #[error("cannot read /proc/net/route: {0}")]
+    RouteTable(io::Error),
+    #[error("this node has no default route")]
+    NoDefaultRoute,
+    /// The link does not need to be reopened.
+    #[error("the address of the peer has not changed")]
+    AddressUnchanged,
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// All heartbeat links of this node.
 pub struct Media {
     slots: Vec<Slot>,
     batch: Batch,
@@ -187,7 +208,9 @@ impl Media {
             Ok(Flow::Same) => None,
             Ok(Flow::Moving) => Some(Change { link, open: true, why: slot.medium.to_string() }),
             Ok(Flow::Stuck) => {
-                let why = "the line takes no bytes: cable out, nobody reads, or RTS/CTS not wired".to_owned();
+                let why = "cannot send on the serial link: check the cable, its RTS/CTS wiring, and that the peer is \
+                     running"
+                    .to_owned();
                 Some(Change { link, open: false, why })
             }
             Err(e) => self.broken(index, &e),
@@ -226,7 +249,7 @@ impl Media {
     pub fn device_gone(&mut self, device: &str) -> Vec<Change> {
         let hit = |s: &Slot| s.medium.device() == Some(device) && !matches!(s.line, Line::Closed);
         let indexes: Vec<usize> = (0..self.slots.len()).filter(|i| self.slots.get(*i).is_some_and(hit)).collect();
-        indexes.into_iter().map(|i| self.failed(i, format!("the interface {device} went away"))).collect()
+        indexes.into_iter().map(|i| self.failed(i, format!("the interface {device} was removed"))).collect()
     }
 
     fn failed(&mut self, index: usize, why: String) -> Change {
@@ -236,7 +259,7 @@ impl Media {
             // To leave its group the kernel takes a lock that a driver may hold for seconds.
             let _ = Background::begin(None, move || {
                 drop(line);
-                Ok(())
+                io::Result::Ok(())
             });
         }
         (slot.again, slot.fault) = (None, Some(why));

@@ -15,10 +15,10 @@ pub const RUN_DIR: &str = "/run/systole";
 /// The three directories, as every command takes them.
 #[derive(Debug, Clone, Args)]
 pub struct Paths {
-    /// Directory of ha.cf, haresources and authkeys [default: that of the daemon; /etc/ha.d, or /etc/heartbeat if they lie there]
+    /// Directory of ha.cf, haresources and authkeys [default: the running daemon's, else /etc/ha.d or /etc/heartbeat]
     #[arg(long, global = true, value_name = "DIR")]
     pub config_dir: Option<PathBuf>,
-    /// Directory of what must survive a restart: generation, identity
+    /// Directory for persistent state
     #[arg(long, global = true, value_name = "DIR", default_value = STATE_DIR)]
     pub state_dir: PathBuf,
     /// Directory of the control socket
@@ -40,7 +40,7 @@ impl Paths {
     /// Says so if none of the three files is there.
     pub fn nothing_written(&self) -> Option<String> {
         let place = self.config();
-        let text = format!("{} holds none of ha.cf, haresources and authkeys: write them first", place.display());
+        let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", place.display());
         (!holds(&place)).then_some(text)
     }
 

@@ -34,7 +34,7 @@ pub async fn bind(path: &Path, readers: &str) -> io::Result<UnixListener> {
 async fn refuse_if_living(path: &Path) -> io::Result<()> {
     match std::fs::symlink_metadata(path) {
         Ok(there) if !there.file_type().is_socket() => {
-            return Err(named(path, io::Error::other("something that is no socket lies there; move it away")));
+            return Err(named(path, io::Error::other("the path exists and is not a socket; move it away")));
         }
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -44,7 +44,7 @@ async fn refuse_if_living(path: &Path) -> io::Result<()> {
     match tokio::time::timeout(Duration::from_secs(1), UnixStream::connect(path)).await {
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(()),
         Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        _ => Err(named(path, io::Error::new(io::ErrorKind::AddrInUse, "another daemon answers there"))),
+        _ => Err(named(path, io::Error::new(io::ErrorKind::AddrInUse, "another daemon is listening on this socket"))),
     }
 }
 

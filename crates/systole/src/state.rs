@@ -22,7 +22,7 @@ pub use load::load;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Heartbeat's file of the generation.
 pub const GENERATION: &str = "hb_generation";
@@ -32,6 +32,23 @@ pub const UUID: &str = "hb_uuid";
 pub const LIFE: &str = "life";
 /// How far each peer was heard.
 pub const PEERS: &str = "peers";
+
+/// A failed write to the state directory.
+#[derive(Debug, thiserror::Error)]
+pub enum SaveError {
+    #[error("Cannot save generation {0}: {1}")]
+    Generation(u64, io::Error),
+    #[error("Cannot save the UUID of this node: {0}")]
+    Identity(io::Error),
+    #[error("Cannot save the sequence numbers of the peers: {0}")]
+    Peers(io::Error),
+    #[error("Cannot write to the state directory: {0}")]
+    NoRoom(io::Error),
+    #[error("Cannot save the last valid configuration as {0}: {1}")]
+    Configuration(PathBuf, io::Error),
+    #[error("{0}: {1}")]
+    File(&'static str, io::Error),
+}
 
 /// Each writer has its own temporary file: a new heart may start while the previous hands still writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,4 @@
-//! Text from outside, made safe for a log, a terminal or a message.
-//! Not here: what is said.
+//! Makes untrusted text safe for a log, a terminal or a message.
 
 use std::fmt::Write as _;
 

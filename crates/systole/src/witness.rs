@@ -8,6 +8,7 @@ mod pairs;
 use crate::paths::Paths;
 use crate::protocol::{REQUEST_MAX, Told, lines, refused};
 use crate::socket;
+use anyhow::Context;
 use duties::Duties;
 use pairs::Pairs;
 use std::cell::RefCell;
@@ -27,28 +28,29 @@ use tokio::time::{sleep, timeout};
 const LOOK: Duration = Duration::from_secs(2);
 /// All nodes may beat in the same moment, as after a power cut.
 const QUEUE_BYTES: usize = 4 << 20;
-const NO_NODE: &str = "this machine is a witness, and no node";
+const NO_NODE: &str = "this host is a witness, not a cluster node";
 
 type Shared = Rc<RefCell<Pairs>>;
 
 /// Answers until it is told to end.
 pub fn run(paths: &Paths) -> ExitCode {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string());
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the event loop");
     match runtime.and_then(|runtime| LocalSet::new().block_on(&runtime, live(paths))) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            eprintln!("systoled: {why}");
+            eprintln!("systoled: {why:#}");
             ExitCode::FAILURE
         }
     }
 }
 
-async fn live(paths: &Paths) -> Result<(), String> {
-    let listen = |kind| signal(kind).map_err(|error| format!("cannot listen to signals: {error}"));
+async fn live(paths: &Paths) -> anyhow::Result<()> {
+    let listen = |kind| signal(kind).context("cannot install signal handlers");
     let (mut terminated, mut interrupted) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let _hung_up = listen(SignalKind::hangup())?;
     let _lock = crate::machine::running::lock(&paths.run_dir)?;
-    let control = socket::bind(&paths.control(), socket::READERS).await.map_err(|error| error.to_string())?;
+    let control = socket::bind(&paths.control(), socket::READERS).await?;
     let (pairs, mut duties, mut ports) =
         (Rc::new(RefCell::new(Pairs::keeping_in(&paths.state_dir))), Duties::below(paths.config()), BTreeSet::new());
     pairs.borrow_mut().change(duties.changes());
@@ -72,15 +74,15 @@ async fn follow(mut duties: Duties, pairs: Shared, mut ports: BTreeSet<u16>) {
         duties = read;
         if !changes.is_empty() {
             pairs.borrow_mut().change(changes);
-            open(&pairs, &mut ports).unwrap_or_else(|why| eprintln!("systoled: {why}"));
+            open(&pairs, &mut ports).unwrap_or_else(|why| eprintln!("systoled: {why:#}"));
         }
     }
 }
 
 /// Listens on each port that a pair names, on all addresses.
-fn open(pairs: &Shared, open: &mut BTreeSet<u16>) -> Result<(), String> {
+fn open(pairs: &Shared, open: &mut BTreeSet<u16>) -> anyhow::Result<()> {
     for port in pairs.borrow().ports().difference(&open.clone()) {
-        let socket = bind(*port).map_err(|error| format!("cannot listen on UDP port {port}: {error}"))?;
+        let socket = bind(*port).with_context(|| format!("cannot listen on UDP port {port}"))?;
         spawn_local(answer(socket, Rc::clone(pairs)));
         open.insert(*port);
     }
@@ -126,7 +128,7 @@ async fn tell(control: UnixListener, pairs: Shared) {
 
 async fn give_signs() {
     let Ok(Some(manager)) = Notifier::from_environment() else { return };
-    let _ = manager.say(&[Notice::Ready, Notice::Status("answering as a witness")]);
+    let _ = manager.say(&[Notice::Ready, Notice::Status("running as a witness")]);
     while let Some(span) = Notifier::watchdog() {
         let _ = manager.say(&[Notice::Watchdog]);
         sleep(span / 4).await;

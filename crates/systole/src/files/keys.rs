@@ -3,9 +3,22 @@
 
 use crate::state::accepted;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use systole_config::{AuthKeys, FILE_MAX, Method, Protection, Severity, SourceFile, read_authkeys};
-use systole_wire::Keys;
+use systole_wire::{Keys, KeysError};
+
+/// Why an authkeys file cannot be used. No variant contains a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyFileError {
+    #[error("{0}: {1}")]
+    Unreadable(PathBuf, std::io::Error),
+    #[error("{0}: not a regular file, or larger than {FILE_MAX} bytes")]
+    NotRegular(PathBuf),
+    #[error("{0}: {1}")]
+    Invalid(PathBuf, String),
+    #[error("{0}: {1}")]
+    Unusable(PathBuf, KeysError),
+}
 
 /// What a node runs by.
 #[derive(Debug)]
@@ -13,17 +26,17 @@ pub struct OfNode {
     pub keys: Keys,
     pub protection: Option<Protection>,
     /// Why the next start will not know them if the file is spoilt by then.
-    pub unkept: Option<String>,
+    pub unkept: Option<crate::state::SaveError>,
 }
 
 /// Reads the keys of this node, and keeps them as accepted. A file that other users may read or change is refused.
 ///
 /// # Errors
 /// As [`of_file`].
-pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, String> {
+pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, KeyFileError> {
     let file = source(path)?;
     let read = read(&file)?;
-    let keys = wire_keys(&read).map_err(|why| format!("{}: {why}", path.display()))?;
+    let keys = wire_keys(&read).map_err(|error| KeyFileError::Unusable(path.to_owned(), error))?;
     let unkept = accepted::keep_keys(state_dir, &file).err();
     Ok(OfNode { keys, protection: read.protection(), unkept })
 }
@@ -32,32 +45,34 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, String> {
 ///
 /// # Errors
 /// A sentence without any secret in it.
-pub fn of_file(path: &Path) -> Result<Keys, String> {
+pub fn of_file(path: &Path) -> Result<Keys, KeyFileError> {
     wire_keys(&read(&SourceFile { mode: 0o600, uid: 0, ..source(path)? })?)
-        .map_err(|why| format!("{}: {why}", path.display()))
+        .map_err(|error| KeyFileError::Unusable(path.to_owned(), error))
 }
 
 /// The file as it lies there.
 ///
 /// # Errors
 /// A sentence.
-pub fn source(path: &Path) -> Result<SourceFile, String> {
-    let named = |why: String| format!("{}: {why}", path.display());
-    let there = std::fs::metadata(path).map_err(|error| named(error.to_string()))?;
+pub fn source(path: &Path) -> Result<SourceFile, KeyFileError> {
+    let unreadable = |error| KeyFileError::Unreadable(path.to_owned(), error);
+    let there = std::fs::metadata(path).map_err(unreadable)?;
     if !there.is_file() || there.len() > FILE_MAX as u64 {
-        return Err(named(format!("no regular file of at most {FILE_MAX} bytes")));
+        return Err(KeyFileError::NotRegular(path.to_owned()));
     }
-    let text = std::fs::read(path).map_err(|error| named(error.to_string()))?;
+    let text = std::fs::read(path).map_err(unreadable)?;
     Ok(SourceFile { path: path.to_owned(), text: text.into(), mode: there.mode() & 0o7777, uid: there.uid() })
 }
 
-fn read(file: &SourceFile) -> Result<AuthKeys, String> {
-    let named = |why: String| format!("{}: {why}", file.path.display());
+fn read(file: &SourceFile) -> Result<AuthKeys, KeyFileError> {
     match read_authkeys(file, rustix::process::geteuid().as_raw()) {
         (_, Some(keys)) => Ok(keys),
         (found, None) => {
             let first = found.iter().find(|diagnostic| diagnostic.severity == Severity::Error);
-            Err(named(first.map_or_else(|| "no keys".to_owned(), |diagnostic| diagnostic.message.clone())))
+            Err(KeyFileError::Invalid(
+                file.path.clone(),
+                first.map_or_else(|| "no keys".to_owned(), |diagnostic| diagnostic.message.clone()),
+            ))
         }
     }
 }
@@ -66,7 +81,7 @@ fn read(file: &SourceFile) -> Result<AuthKeys, String> {
 ///
 /// # Errors
 /// A sentence without any secret in it.
-pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, String> {
+pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, KeysError> {
     let method = |m: Method| match m {
         Method::Crc => systole_wire::Method::Crc,
         Method::Md5 => systole_wire::Method::Md5,
@@ -76,7 +91,7 @@ pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, String> {
     let keys = authkeys.keys.iter().map(|k| (k.index, method(k.method), k.secret().to_vec()));
     let keys = Keys::new(authkeys.active, keys);
     let keys = authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index));
-    authkeys.next.iter().fold(keys, |keys, index| keys?.change_to(*index)).map_err(|e| e.to_string())
+    authkeys.next.iter().fold(keys, |keys, index| keys?.change_to(*index))
 }
 
 #[cfg(test)]
@@ -90,9 +105,9 @@ mod tests {
         std::fs::write(file.path(), "auth 2\n1 crc\n2 sha1 geheim\n").unwrap();
         assert!(of_file(file.path()).is_ok());
         std::fs::write(file.path(), "auth 3\n2 sha1 geheim\n").unwrap();
-        let why = of_file(file.path()).unwrap_err();
+        let why = of_file(file.path()).unwrap_err().to_string();
         assert!(why.contains(&file.path().display().to_string()) && !why.contains("geheim"), "{why}");
-        assert!(of_file(std::path::Path::new("/nonexistent")).unwrap_err().contains("/nonexistent"));
+        assert!(of_file(std::path::Path::new("/nonexistent")).unwrap_err().to_string().contains("/nonexistent"));
         assert!(of_file(std::path::Path::new("/dev/zero")).is_err());
     }
 }

@@ -61,7 +61,7 @@ impl Asks {
             return Some((id, ask));
         }
         if self.acts.len() >= ACTS {
-            let why = format!("{ACTS} requests are waiting already; systoled does not get through with them");
+            let why = format!("systoled is overloaded: {ACTS} requests are already waiting; try again later");
             // A closed receiver is an asker that went away.
             let _ = reply.send(Answer::Refused { why });
             return None;

@@ -3,7 +3,7 @@
 
 use super::comparing::Comparing;
 use super::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::time::span;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,14 +36,15 @@ pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) 
 /// A right clock shows a time between our question and its answer, however long either node stalled.
 fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Report> {
     let (off, way) = (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
-    let about = format!("the clock of {node}");
+    let about = FindingKind::Clock.of(node);
     match off.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
         0..4 => Some(Report::Mended(about)),
         // Five minutes is the usual tolerance of Kerberos. A clock near that limit must not be told again and again.
         4 => None,
         minutes => {
             let text = format!(
-                "{about} is {} {way} ours, so the time jumps for a service that moves: on both nodes, timedatectl set-ntp true",
+                "the clock of {node} is {} {way} ours, so services would see a time jump on failover. Run on \
+                 both nodes: timedatectl set-ntp true",
                 span(minutes * MINUTE_MS)
             );
             Some(Report::Found(Finding::new(about, text)))

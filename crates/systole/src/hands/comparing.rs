@@ -41,6 +41,17 @@ const TELLING: usize = 4;
 /// The most answers that wait to be collected.
 const WAITING: usize = 16;
 
+/// Why a peer's configuration or history could not be fetched.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("{0} does not answer on any network link: it is down, uses a different key, or runs Heartbeat")]
+    NoResponse(NodeName),
+    #[error("the response from {0} changed during the transfer; try again")]
+    Changed(NodeName),
+    #[error("cannot parse the response from {0}; check that both nodes run the same version")]
+    Malformed(NodeName),
+}
+
 /// The lines as version 0.2 reads the same files: see [`systole_core::FormerReading`].
 #[derive(Debug)]
 struct FormerLines {
@@ -170,7 +181,10 @@ impl Comparing {
         let mut nodes = BTreeMap::from([(self.me.clone(), Told::Lines(self.lines.clone()))]);
         for node in &self.others {
             let told = self.ask(node, 0).await.and_then(|(text, _)| understood(node, &text));
-            let told = told.map_or_else(|why| Told::Unknown { why }, |lines| Told::Lines(self.as_read_here(lines)));
+            let told = told.map_or_else(
+                |why| Told::Unknown { why: why.to_string() },
+                |lines| Told::Lines(self.as_read_here(lines)),
+            );
             nodes.insert(node.clone(), told);
         }
         Compared { me: self.me.clone(), nodes }
@@ -191,7 +205,7 @@ impl Comparing {
                 Err(_) if self.part(node, RandomState::new().hash_one(0_u8), 0).await.is_ok() => {
                     StoryOf::Unknown { why: format!("{node} runs an earlier version, which keeps no history") }
                 }
-                Err(why) => StoryOf::Unknown { why },
+                Err(why) => StoryOf::Unknown { why: why.to_string() },
             };
             nodes.insert(node.clone(), told);
         }
@@ -199,7 +213,7 @@ impl Comparing {
     }
 
     /// A whole text, whose parts have numbers from `first` on, and when the first one came, by our clock.
-    async fn ask(&self, node: &NodeName, first: u16) -> Result<(String, u64), String> {
+    async fn ask(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
         // Nobody can have recorded an answer to it.
         let number = RandomState::new().hash_one(0_u8);
         let (mut text, mut count, mut at_ms) = (String::new(), 1, 0);
@@ -207,7 +221,7 @@ impl Comparing {
         while part < count {
             let (parts, piece) = self.part(node, number, first + part).await?;
             if usize::from(parts) > PARTS_MAX || part > 0 && parts != count {
-                return Err(format!("{node} changed its mind in the middle; try again"));
+                return Err(FetchError::Changed(node.clone()));
             }
             if part == 0 {
                 at_ms = wall_ms();
@@ -220,7 +234,7 @@ impl Comparing {
         Ok((text, at_ms))
     }
 
-    async fn part(&self, node: &NodeName, number: u64, part: u16) -> Result<(u16, String), String> {
+    async fn part(&self, node: &NodeName, number: u64, part: u16) -> Result<(u16, String), FetchError> {
         let mut answers = self.answers.subscribe();
         for _ in 0..TIMES {
             self.say(node.clone(), Body::AskLines { number, part });
@@ -241,24 +255,21 @@ impl Comparing {
                 return Ok(found);
             }
         }
-        Err(format!(
-            "{node} does not answer on any network of ha.cf: it is down, has another key, or is no Systole that can be asked"
-        ))
+        Err(FetchError::NoResponse(node.clone()))
     }
 }
 
 fn cannot_answer(node: &NodeStatus) -> Option<&'static str> {
     match (node.state, node.systole) {
-        (NodeState::Dead, _) => Some("is dead, or out of reach"),
-        (_, None) => Some("was never heard"),
+        (NodeState::Dead, _) => Some("is dead or unreachable"),
+        (_, None) => Some("has not sent a heartbeat yet"),
         (_, Some(false)) => Some("runs Heartbeat, which keeps no history"),
         (_, Some(true)) => None,
     }
 }
 
-fn understood<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, String> {
-    serde_json::from_slice(text.as_bytes())
-        .map_err(|_| format!("what {node} answers is not understood; are both of one version?"))
+fn understood<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, FetchError> {
+    serde_json::from_slice(text.as_bytes()).map_err(|_| FetchError::Malformed(node.clone()))
 }
 
 /// A text cut into pieces; nothing where there would be too many.
@@ -274,7 +285,7 @@ fn parts(text: &str) -> Option<Vec<String>> {
 }
 
 fn parts_of_too_many() -> Vec<String> {
-    vec!["[\"(more lines than can be told)\"]".to_owned()]
+    vec!["[\"(too many lines to send)\"]".to_owned()]
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ use super::page::Serving;
 use super::readiness::Readiness;
 use super::work::Report;
 use crate::bridge::Level;
-use crate::protocol::Finding;
 use crate::protocol::Reply;
+use crate::protocol::{Finding, FindingKind};
 use crate::socket::{self, READERS};
 use connection::Desk;
 use std::collections::BTreeMap;
@@ -98,18 +98,18 @@ pub async fn serve(
     notes: UnboundedSender<Report>,
     beside: Beside,
 ) {
-    let about = "the control socket";
+    let about = FindingKind::ControlSocket;
     let listener = loop {
         match socket::bind(&path(&run_dir), READERS).await {
             Ok(listener) => break listener,
             Err(error) => {
-                let text = format!("No control socket, so `systole status` will not work: {error}");
+                let text = format!("Cannot open the control socket, so `systole status` will not work: {error}");
                 let _ = notes.send(Report::Found(Finding::new(about, text)));
             }
         }
         tokio::time::sleep(AGAIN).await;
     };
-    let _ = notes.send(Report::Mended(about.to_owned()));
+    let _ = notes.send(Report::Mended(about.into()));
     accept(listener, Desk::new(requests, known).with(beside), notes).await;
 }
 
@@ -129,7 +129,7 @@ async fn accept(listener: UnixListener, desk: Desk, notes: UnboundedSender<Repor
                 Err(_) => turn_away(stream).await,
             },
             Err(error) => {
-                let text = format!("The control socket takes no connection: {error}");
+                let text = format!("Cannot accept a connection on the control socket: {error}");
                 let _ = notes.send(Report::Note { level: Level::Warn, text });
                 // Out of file descriptors, most likely: do not spin.
                 tokio::time::sleep(Duration::from_millis(200)).await;
@@ -139,7 +139,7 @@ async fn accept(listener: UnixListener, desk: Desk, notes: UnboundedSender<Repor
 }
 
 async fn turn_away(mut stream: UnixStream) {
-    let why = format!("{CONNECTIONS} connections are open already; close some and try again");
+    let why = format!("the control socket already has {CONNECTIONS} connections; close some and try again");
     let reply = Reply { age_ms: 0, answer: Answer::Refused { why } };
     if let Ok(mut line) = serde_json::to_vec(&reply) {
         line.push(b'\n');

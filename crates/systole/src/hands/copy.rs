@@ -44,10 +44,16 @@ impl Copies {
     /// Nothing for a group without a copy.
     pub fn of(group: &Group, configuration: &Configuration, reports: &UnboundedSender<Report>) -> Option<Copies> {
         let scripts: Vec<_> = Verbs::of(group, configuration).map(|verbs| (verbs, false)).collect();
+        if scripts.is_empty() {
+            return None;
+        }
+        let label =
+            systole_config::labels(&configuration.groups).remove(&group.key).unwrap_or_else(|| group.key.clone());
         let (turn, reports, key) = (Turn::default(), reports.clone(), group.key.clone());
         let course = Course {
             group: group.id,
             key,
+            label,
             scripts,
             steer: Steer::default(),
             turn,
@@ -55,7 +61,7 @@ impl Copies {
             aside: Locked::new(BTreeSet::new()),
             reports,
         };
-        (!course.scripts.is_empty()).then(|| Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
+        Some(Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
     }
 
     pub fn half(&self, word: &str) -> Option<Half> {

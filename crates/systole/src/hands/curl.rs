@@ -98,9 +98,7 @@ impl Curl {
         let requests: Vec<String> = requests.iter().map(|request| format!("{request}{usual}")).collect();
         self.output(&format!("fail-early\n{}", requests.join("next\n")), most).await.map_err(|error| {
             let message = match error.kind() {
-                io::ErrorKind::NotFound => {
-                    "it is called by curl, which is not here: install the package curl".to_owned()
-                }
+                io::ErrorKind::NotFound => "curl is not installed: install the package curl".to_owned(),
                 _ => format!("curl: {error}"),
             };
             CurlError { code: None, message }

@@ -82,30 +82,40 @@ pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, note
     for _ in 0..TIMES {
         match ask(&asker, &back).await {
             Ok(()) => {
-                let text = format!("A drill was interrupted; {group} is on {node} again, where it was before.");
+                let text = format!("A drill was interrupted; {group} was moved back to {node}.");
                 let _ = notes.send(Report::Note { level: Level::Notice, text });
                 let _ = book.clear();
                 return;
             }
-            Err(why) => said = why,
+            Err(why) => said = why.to_string(),
         }
         tokio::time::sleep(AGAIN).await;
     }
     // After this warning, moving it is up to the operator.
     let _ = book.clear();
-    let text =
-        format!("A drill was interrupted, and {group} cannot go back to {node} ({said}): systole move {group} {node}");
+    let text = format!(
+        "A drill was interrupted, and {group} cannot be moved back to {node} ({said}). Run: systole move \
+             {group} {node}"
+    );
     let _ = notes.send(Report::Note { level: Level::Warn, text });
 }
 
-async fn ask(asker: &Sender<Request>, back: &WayBack) -> Result<(), String> {
+#[derive(Debug, thiserror::Error)]
+enum RollbackError {
+    #[error("{0}")]
+    Refused(String),
+    #[error("the daemon does not answer")]
+    NoResponse,
+}
+
+async fn ask(asker: &Sender<Request>, back: &WayBack) -> Result<(), RollbackError> {
     let (reply, answer) = oneshot::channel();
     let ask = Ask::Move { group: back.group.clone(), node: back.node.clone() };
     let request = Request { ask, who: "an interrupted drill".to_owned(), reply };
-    asker.send(request).await.map_err(|_| "this daemon ends".to_owned())?;
+    asker.send(request).await.map_err(|_| RollbackError::NoResponse)?;
     match answer.await {
         Ok(Answer::Done { .. }) => Ok(()),
-        Ok(Answer::Refused { why }) => Err(why),
-        _ => Err("no answer".to_owned()),
+        Ok(Answer::Refused { why }) => Err(RollbackError::Refused(why)),
+        _ => Err(RollbackError::NoResponse),
     }
 }

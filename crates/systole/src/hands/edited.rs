@@ -7,7 +7,7 @@ use super::work::Report;
 use crate::bridge::Begin;
 use crate::files;
 use crate::paths::Paths;
-use crate::protocol::{FILES, Finding};
+use crate::protocol::{Finding, FindingKind};
 use crate::state::accepted;
 use std::time::{Duration, SystemTime};
 use systole_config::{Edited, FileKind, SourceFile, Sources, edited, read_authkeys};
@@ -43,8 +43,9 @@ async fn watch(paths: Paths, notes: UnboundedSender<Report>) {
         if due && now == before {
             let at = paths.clone();
             let Ok(text) = tokio::task::spawn_blocking(move || look(&at)).await else { return };
-            let _ =
-                notes.send(text.map_or(Report::Mended(FILES.into()), |text| Report::Found(Finding::new(FILES, text))));
+            let _ = notes.send(text.map_or(Report::Mended(FindingKind::Configuration.into()), |text| {
+                Report::Found(Finding::new(FindingKind::Configuration, text))
+            }));
             looked = Some((now, Instant::now()));
         }
         before = now;
@@ -69,7 +70,7 @@ fn look(paths: &Paths) -> Option<String> {
     match files::look(paths).files {
         Ok(files::Files { instead: None, sources, .. }) => different(&sources, paths),
         Ok(files::Files { instead, .. }) => instead,
-        Err(why) => Some(format!("this node would not start again: {why}")),
+        Err(why) => Some(format!("the daemon on this node would fail to restart: {why}")),
     }
 }
 
@@ -81,7 +82,7 @@ fn different(sources: &Sources, paths: &Paths) -> Option<String> {
     let one = |kind, name: &str, now: &SourceFile| match edited(kind, &accepted(name, now)?, now)? {
         // Arguments of a service may be nobody's business.
         Edited::Line(number, word) => Some(format!("line {number} of {name} (`{word} ...`) was changed")),
-        Edited::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was taken out")),
+        Edited::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was removed")),
     };
     let keys = |now: &SourceFile| {
         let keys = |file: &SourceFile| read_authkeys(file, rustix::process::geteuid().as_raw()).1;
@@ -91,5 +92,5 @@ fn different(sources: &Sources, paths: &Paths) -> Option<String> {
     let what = of(&sources.ha_cf, &|now| one(FileKind::HaCf, "ha.cf", now))
         .or_else(|| of(&sources.haresources, &|now| one(FileKind::Haresources, "haresources", now)))
         .or_else(|| of(&sources.authkeys, &keys))?;
-    Some(format!("{what} and is not in force before the next start: systole reload"))
+    Some(format!("{what}, but the change is not applied yet. Run: systole reload"))
 }

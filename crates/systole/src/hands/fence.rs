@@ -2,6 +2,7 @@
 //! Not here: when a node is shot (core), one device (fence/switch.rs), what a keeper does (fence/keeper.rs).
 
 mod agent;
+mod error;
 mod evidence;
 mod http;
 mod keeper;
@@ -13,10 +14,12 @@ mod switch_tests;
 #[cfg(test)]
 mod tests;
 
+pub use error::FenceError;
+
 use super::asks::Request;
 use super::task::{Locked, Task};
 use super::work::Report;
-use crate::protocol::{Fencing, Finding};
+use crate::protocol::{Fencing, Finding, FindingKind};
 use evidence::Evidence;
 use keeper::{Keeper, Pace};
 use std::collections::BTreeMap;
@@ -62,9 +65,10 @@ impl Fences {
     ) -> Fences {
         for line in &configuration.idle_fence_lines {
             let text = format!(
-                "the fence in line {line} of ha.cf is for no node of this cluster, so it is never used: systole check"
+                "the fence device in line {line} of ha.cf names no node of this cluster, so it is never used. \
+                 Run: systole check"
             );
-            let _ = reports.send(Report::Found(Finding::new(format!("line {line} of ha.cf"), text)));
+            let _ = reports.send(Report::Found(Finding::new(FindingKind::FenceLine.of(line), text)));
         }
         for finding in configuration.core.nodes.iter().filter_map(|node| only_a_board(configuration, node)) {
             let _ = reports.send(Report::Found(finding));
@@ -102,10 +106,10 @@ impl Fences {
     pub fn ask(&self, node: NodeName, shoot: bool) {
         let why = match self.keepers.get(&node).map(|(keeper, _)| keeper.try_send(shoot)) {
             Some(Ok(())) => return,
-            Some(Err(_)) => "its devices are still busy with earlier questions",
-            None => "ha.cf names no device that this node could use",
+            Some(Err(_)) => FenceError::Busy,
+            None => FenceError::NoDevice,
         };
-        let _ = self.reports.send(answer(node, Err(why.to_owned())));
+        let _ = self.reports.send(answer(node, Err(why)));
     }
 
     pub fn tested(&self) -> Tested {
@@ -120,12 +124,13 @@ fn only_a_board(configuration: &Configuration, node: &NodeName) -> Option<Findin
         return None;
     }
     let text = format!(
-        "the only fence of {node} is its management board. If both lose power, failover waits for `systole takeover --now`: add \
-         a second fence line for a switched plug"
+        "the only fence device of {node} is its BMC. If both lose power, failover waits for `systole takeover \
+         --now`: add a second fence line for a switched plug"
     );
-    Some(Finding { remark: true, ..Finding::new(format!("the management board of {node}"), text) })
+    Some(Finding { remark: true, ..Finding::new(FindingKind::Bmc.of(node), text) })
 }
 
-fn answer(node: NodeName, off: Result<(), String>) -> Report {
+fn answer(node: NodeName, off: Result<(), FenceError>) -> Report {
+    let off = off.map_err(|error| error.to_string());
     Report::News(Input::Reply(Reply::Fenced { node, off }))
 }

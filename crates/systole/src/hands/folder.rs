@@ -14,7 +14,7 @@ mod tests;
 use super::task::{Locked, Task};
 use super::work::Report;
 use crate::machine::random;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::text::clean;
 use crate::timer::Timer;
 use bucket::Bucket;
@@ -40,20 +40,18 @@ const OUT: &str = "takes";
 const IN: &str = "holds";
 /// The last word of a number in the row of a copy.
 const ALONE: &str = "alone";
-/// The subject of the finding about a forced command of an earlier version.
-const FORCED_COMMAND: &str = "the key for the witness";
 
 /// Why a request to the store has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    #[error("it does not answer within {} s", .0.as_secs())]
+    #[error("the witness store does not answer within {} s", .0.as_secs())]
     Timeout(Duration),
-    #[error("it gives one name away twice, so it would say yes to both nodes")]
+    #[error("the witness store does not create files atomically, so it could vote for both nodes")]
     NotAtomic,
     #[error("{0}")]
     Fault(StoreFault),
     /// The key or password is missing, wrong, or restricted to another directory.
-    #[error("{0}: systole witness setup")]
+    #[error("{0}. Run: systole witness setup")]
     Credentials(String),
     #[error("{0}")]
     Other(String),
@@ -211,7 +209,7 @@ impl Folder {
         text: String,
     ) -> Result<Listing, StoreError> {
         if number >= NUMBERS {
-            return Err("its numbers are used up: empty it".to_owned().into());
+            return Err("the witness store has run out of sequence numbers: delete its contents".to_owned().into());
         }
         self.carry_out(&Verb::Create { row, name: digits(number), word: word.to_owned(), text }).await
     }
@@ -240,7 +238,7 @@ fn is_digits(name: &str) -> bool {
 }
 
 fn draw() -> Result<u32, StoreError> {
-    Ok(random().map(u32::from_ne_bytes).map_err(|error| format!("no random value can be drawn: {error}"))?)
+    Ok(random().map(u32::from_ne_bytes).map_err(|error| format!("cannot generate a random number: {error}"))?)
 }
 
 fn draw_word() -> Result<String, StoreError> {
@@ -287,7 +285,11 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) ->
 }
 
 fn forced_command(is_old: bool) -> Report {
-    let text = "the witness can forget a write grant at a power cut, because its line in authorized_keys is from an earlier \
-                version: systole witness setup";
-    if is_old { Report::Found(Finding::new(FORCED_COMMAND, text)) } else { Report::Mended(FORCED_COMMAND.to_owned()) }
+    let text = "the witness can lose a write grant in a power failure, because its line in authorized_keys is from an \
+         earlier version. Run: systole witness setup";
+    if is_old {
+        Report::Found(Finding::new(FindingKind::WitnessKey, text))
+    } else {
+        Report::Mended(FindingKind::WitnessKey.into())
+    }
 }

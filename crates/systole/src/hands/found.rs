@@ -5,7 +5,7 @@
 
 use super::work::Source;
 use crate::protocol::ServiceState::{Starting, Stopping};
-use crate::protocol::{Detail, Finding, Found, Service};
+use crate::protocol::{Detail, Finding, FindingKey, Found, Service};
 use crate::time::ms;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -64,8 +64,8 @@ impl Picture {
     }
 
     /// Gives what was amiss with it.
-    pub fn remove(&mut self, about: &str) -> Option<Finding> {
-        let at = self.found.findings.iter().position(|known| known.about == about)?;
+    pub fn remove(&mut self, about: &FindingKey) -> Option<Finding> {
+        let at = self.found.findings.iter().position(|known| known.about == *about)?;
         Some(self.found.findings.remove(at))
     }
 }

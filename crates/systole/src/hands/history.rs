@@ -48,7 +48,7 @@ impl History {
         };
         let newest = watch::Sender::new(book.newest());
         tokio::spawn(spread(newest.subscribe(), Others::of(&begin.configuration.core, to_heart)));
-        let keeping = Mutex::new(Keeping::start(store, FILE, "the history cannot be kept", notes));
+        let keeping = Mutex::new(Keeping::start(store, FILE, "cannot save the history", notes));
         let known = Arc::new(Mutex::new(book));
         Arc::new(History { words: Words::new(&begin.configuration), known, keeping, newest })
     }

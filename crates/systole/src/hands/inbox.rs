@@ -29,13 +29,13 @@ use super::split_brain::SplitBrains;
 use super::witness_host::WitnessHost;
 use super::work::Report;
 use crate::bridge::{self, Errand, LINE_MAX, Level, ToHands, ToHeart};
-use crate::protocol::{Finding, lines};
+use crate::protocol::{Finding, FindingKey, lines};
 use crate::state::peers::Heard;
 use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, Event, GroupId, Input, Message, NodeName};
+use systole_core::{Ask, Event, GroupId, Input, Message, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::io::BufReader;
 use tokio::net::unix::OwnedReadHalf;
@@ -164,7 +164,7 @@ impl Inbox {
             Ok(Some(line)) => line,
             Ok(None) => return self.heart_died(),
             Err(error) => {
-                self.log.say(Level::Error, &format!("The socket to heart failed: {error}"));
+                self.log.say(Level::Error, &format!("The connection to the heart process failed: {error}"));
                 return self.heart_died();
             }
         };
@@ -178,7 +178,7 @@ impl Inbox {
             Ok(message) => self.settle(message),
             Err(error) => {
                 let text = clean(&String::from_utf8_lossy(&line), 200);
-                self.log.say(Level::Error, &format!("Heart sent a line that is not understood ({error}): {text}"));
+                self.log.say(Level::Error, &format!("Cannot parse a message from the heart process ({error}): {text}"));
                 None
             }
         }
@@ -212,12 +212,12 @@ impl Inbox {
             ToHands::Resolved { about } => self.mended(&about),
             ToHands::Digest(digest) => self.comparing.answer_by(digest),
             ToHands::Found(finding) => self.found(finding),
-            ToHands::Answer { id, mut answer } => {
-                if let Answer::Done { said: text } | Answer::Refused { why: text } = &mut answer {
-                    *text = self.words.plain(text);
-                }
+            ToHands::Answer { id, answer } => {
                 if !self.asks.answered(id, answer) {
-                    self.log.say(Level::Debug, &format!("Heart answered question {}, which nobody here asked.", id.0));
+                    self.log.say(
+                        Level::Debug,
+                        &format!("Ignored a response to unknown request {} from the heart process.", id.0),
+                    );
                 }
             }
             ToHands::Remember { generation } => {
@@ -231,7 +231,7 @@ impl Inbox {
             ToHands::RememberPeriods(all) => self.periods.keep(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::RememberGaps { node, observed } => self.observed_gaps(node, observed),
             ToHands::Begin(_) => {
-                self.log.say(Level::Error, "Heart said twice how to begin; the second time is ignored.")
+                self.log.say(Level::Error, "Ignored a duplicate start-up message from the heart process.")
             }
         }
         None
@@ -272,7 +272,7 @@ impl Inbox {
 
     fn heart_died(&mut self) -> Option<Next> {
         self.bridge = None;
-        self.asks.refuse_all("the heart of this node died; what runs here is being released");
+        self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
         Some(Next::HeartDied)
     }
 
@@ -302,14 +302,14 @@ impl Inbox {
         }
     }
 
-    fn mended(&mut self, about: &str) {
+    fn mended(&mut self, about: &FindingKey) {
         let mut before = None;
         self.found.send_if_modified(|picture| {
             before = picture.remove(about);
             before.is_some()
         });
         if let Some(finding) = before {
-            self.log.say(Level::Info, &format!("{about}: well again"));
+            self.log.say(Level::Info, &self.words.resolved(&finding));
             self.tell_people(wall_ms(), Fact::Mended(finding));
         }
     }
@@ -317,7 +317,7 @@ impl Inbox {
     fn asked(&mut self, request: Request) {
         if request.ask != Ask::Status {
             let what = serde_json::to_string(&request.ask).unwrap_or_default();
-            self.log.say(Level::Info, &format!("Asked by {}: {what}", request.who));
+            self.log.say(Level::Info, &format!("Request from {}: {what}", request.who));
         }
         if let Some((id, ask)) = self.asks.take(request) {
             if let Ask::Cleanup { group } = &ask {
@@ -326,13 +326,13 @@ impl Inbox {
                     self.asks.add_to_answer(id, "the record of the split brain is cleared");
                 }
                 if self.readiness.clean_up(group) {
-                    self.asks.add_to_answer(id, "unreachable ports and addresses count again once they answer");
+                    self.asks.add_to_answer(id, "unreachable ports and addresses are ignored until they respond again");
                 }
             }
             self.tell_heart(ToHeart::News(Input::Asked { id, ask }));
         }
         if self.bridge.is_none() {
-            self.asks.refuse_all("the heart of this node died; what runs here is being released");
+            self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
         }
     }
 
@@ -345,8 +345,12 @@ impl Inbox {
 
     /// A Ctrl-C goes to every process of a terminal, and an impatient `kill` may too: heart decides what follows.
     fn signal(&mut self, name: &str) {
-        let who = if self.bridge.is_some() { "heart decides" } else { "the release goes on" };
-        self.log.say(Level::Debug, &format!("Hands got {name}; {who}."));
+        let who = if self.bridge.is_some() {
+            "the heart process handles signals"
+        } else {
+            "resources are still being stopped"
+        };
+        self.log.say(Level::Debug, &format!("The hands process ignored {name}; {who}."));
     }
 }
 

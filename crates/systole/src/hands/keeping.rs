@@ -1,9 +1,8 @@
 //! One file of the state directory that is written anew whenever its text has changed, in a thread of its own: nobody waits for
 //! the disk, and of several texts only the newest counts. Not here: what stands in it.
 
-use super::memory;
 use super::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKey, FindingKind};
 use crate::state::{Directory, Disk, Store};
 use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -68,7 +67,7 @@ fn write<D: Disk>(
     notes: &UnboundedSender<Report>,
 ) {
     // What could not be written, and what people were told it is about.
-    let mut failed: Option<((String, Option<Report>), String)> = None;
+    let mut failed: Option<((String, Option<Report>), FindingKey)> = None;
     loop {
         let next = match &failed {
             None => texts.recv().map_err(|_| RecvTimeoutError::Disconnected),
@@ -89,10 +88,11 @@ fn write<D: Disk>(
             (Err(error), _) => {
                 // A full disk is one trouble, however many files it keeps from being written.
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
-                let about =
-                    if whole { memory::ABOUT.to_owned() } else { format!("the file {file} of {}", memory::ABOUT) };
+                let about = if whole { FindingKind::StateDirectory.into() } else { FindingKind::StateFile.of(file) };
                 failed = Some(((text, then), about.clone()));
-                let text = format!("{lost} ({error}): free or mend {}, it is tried again", memory::ABOUT);
+                let text = format!(
+                    "{lost}: {error}. Free disk space or repair the state directory; the write will be retried"
+                );
                 Report::Found(Finding::new(about, text))
             }
         };

@@ -11,13 +11,22 @@ use tokio::sync::watch;
 /// A disk may be slow.
 const WITHIN: Duration = Duration::from_secs(10);
 
+/// Why authkeys was not reloaded.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum KeyReloadError {
+    #[error("cannot reload the keys, so the old ones stay in use: {0}")]
+    Failed(String),
+    #[error("the daemon did not reload the keys in time; see its log")]
+    Timeout,
+}
+
 /// As heart said last.
 #[derive(Debug)]
 pub struct Proves {
     to_heart: UnboundedSender<ToHeart>,
     protection: watch::Sender<Option<Protection>>,
     /// How each reading ended.
-    read: watch::Sender<Option<Result<(), String>>>,
+    read: watch::Sender<Option<Result<(), KeyReloadError>>>,
 }
 
 impl Proves {
@@ -32,26 +41,26 @@ impl Proves {
     /// Heart has read them.
     pub fn heard(&self, read: Result<Option<Protection>, String>) {
         let read = read.map(|protection| drop(self.protection.send_replace(protection)));
-        self.read.send_replace(Some(read));
+        self.read.send_replace(Some(read.map_err(KeyReloadError::Failed)));
     }
 
     /// Gives what frames prove then.
     ///
     /// # Errors
     /// Why the keys stay as they are.
-    pub async fn read_anew(&self) -> Result<String, String> {
+    pub async fn read_anew(&self) -> Result<String, KeyReloadError> {
         let mut read = self.read.subscribe();
         // A closed queue means that heart is gone; the wait below says so.
         let _ = self.to_heart.send(ToHeart::ReadKeys);
         match tokio::time::timeout(WITHIN, read.changed()).await {
             Ok(Ok(())) => {
                 if let Some(Err(why)) = &*read.borrow() {
-                    return Err(format!("the keys stay as they are: {why}"));
+                    return Err(why.clone());
                 }
                 let proves = self.protection().map(|protection| protection.describe()).unwrap_or_default();
-                Ok(format!("the keys are read anew: {proves}"))
+                Ok(format!("keys reloaded: {proves}"))
             }
-            _ => Err("heart has not read the keys in time; see its log".to_owned()),
+            _ => Err(KeyReloadError::Timeout),
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::media::Media;
 use crate::media::background::Bell;
 use crate::media::resolve::Fallback;
 use crate::media::serial_line::Weight;
+use anyhow::{Context, bail, ensure};
 use rustix::fs::{FlockOperation, flock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,7 +37,7 @@ const LOOK: Duration = Duration::from_millis(5);
 ///
 /// # Errors
 /// Why nothing was said, for the log.
-pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> Result<(), String> {
+pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> anyhow::Result<()> {
     let begin = begin.clone();
     let said = tokio::task::spawn_blocking(move || {
         nobody_beats(&begin.run_dir)?;
@@ -46,7 +47,7 @@ pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> Result<(),
         let core = &begin.configuration.core;
         send(&begin, Session::new(keys, &core.me, &core.nodes, life).posthumous(std::process::id()), &messages)
     });
-    said.await.map_err(|e| e.to_string())?
+    said.await?
 }
 
 /// Keeps the ports of the unicast media open for as long as this hands lives. The other machines hear a closed one as the
@@ -64,14 +65,17 @@ pub fn hold_ports(begin: &Begin) -> Vec<OpenPort> {
 
 /// # Errors
 /// A heart has the lock, so it speaks for this node.
-fn nobody_beats(run_dir: &Path) -> Result<(), String> {
+fn nobody_beats(run_dir: &Path) -> anyhow::Result<()> {
     let path = run_dir.join("heart.lock");
-    let file = std::fs::OpenOptions::new().write(true).open(&path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let file = std::fs::OpenOptions::new()
+        .write(true)
+        .open(&path)
+        .with_context(|| format!("cannot open {}", path.display()))?;
     let end = Instant::now() + DEAD_WITHIN;
     // Only a look: closed at once, a new heart finds the lock free.
     while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         if Instant::now() >= end {
-            return Err("a heart runs here, and speaks for itself".into());
+            bail!("a new daemon is already running on this node");
         }
         std::thread::sleep(LOOK);
     }
@@ -79,7 +83,7 @@ fn nobody_beats(run_dir: &Path) -> Result<(), String> {
 }
 
 /// Each medium is tried until it opens or fails; the names in `ucast` are looked up meanwhile.
-fn open(media: &mut Media, count: usize) -> Result<(), String> {
+fn open(media: &mut Media, count: usize) -> anyhow::Result<()> {
     let (mut now, end) = (wait::monotonic_ns(), Instant::now() + OPEN_WITHIN);
     let (mut opened, mut failed) = (0, BTreeMap::new());
     while opened + failed.len() < count && Instant::now() < end {
@@ -94,11 +98,12 @@ fn open(media: &mut Media, count: usize) -> Result<(), String> {
         std::thread::sleep(LOOK);
     }
     let whys: Vec<String> = failed.iter().map(|(link, why)| format!("{link}: {why}")).collect();
-    if opened > 0 { Ok(()) } else { Err(format!("no medium opens ({})", whys.join("; "))) }
+    ensure!(opened > 0, "cannot open any link ({})", whys.join("; "));
+    Ok(())
 }
 
-fn send(begin: &Begin, mut session: Session, messages: &[Message]) -> Result<(), String> {
-    let bell = Bell::new().map_err(|e| e.to_string())?;
+fn send(begin: &Begin, mut session: Session, messages: &[Message]) -> anyhow::Result<()> {
+    let bell = Bell::new()?;
     let mut media = Media::new(&begin.configuration, Fallback::Stored(begin.state_dir.clone()), bell);
     let end = Instant::now() + SAID_WITHIN;
     open(&mut media, begin.configuration.media.len())?;
@@ -111,7 +116,7 @@ fn send(begin: &Begin, mut session: Session, messages: &[Message]) -> Result<(),
     let to_each =
         died.iter().flat_map(|died| others.clone().map(|to| Message { to: Some(to.clone()), ..died.clone() }));
     for said in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
-        let written = session.write(said, &stamp, None, media.has_line()).map_err(|e| e.to_string())?;
+        let written = session.write(said, &stamp, None, media.has_line())?;
         // Not as a beat: of those a serial line keeps only the newest.
         media.send(written, Weight::Word, now);
     }

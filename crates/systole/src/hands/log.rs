@@ -55,7 +55,9 @@ impl Log {
             match Outlet::start(target, warn.clone(), end.clone()) {
                 Ok(outlet) => Some(outlet),
                 Err(error) => {
-                    warn(&format!("no thread for the log to {name}: {error}; going on with the other targets"));
+                    warn(&format!(
+                        "cannot start a thread for logging to {name}: {error}; other log targets are not affected"
+                    ));
                     None
                 }
             }
@@ -137,7 +139,7 @@ fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Tar
     let facility = word.and_then(|word| {
         let known = syslog::facility(word);
         if known.is_none() {
-            warn(&format!("logfacility {} is unknown; no line goes to syslog", clean(word, 64)));
+            warn(&format!("unknown logfacility {}; logging to syslog is disabled", clean(word, 64)));
         }
         known
     });

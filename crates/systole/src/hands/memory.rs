@@ -3,7 +3,7 @@
 
 use super::work::Report;
 use crate::bridge::{Begin, Level};
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::state::peers::Heard;
 use crate::state::{self, Directory, Disk, Kept, Store, Writer};
 use crate::timer::Timer;
@@ -18,9 +18,6 @@ use tokio::task::JoinHandle;
 const AGAIN: Timer = Timer::new("state-check", Duration::from_secs(30));
 /// A write that takes longer is told of.
 const HANGS: Duration = Duration::from_secs(10);
-
-/// What people are told of.
-pub const ABOUT: &str = "the state directory";
 
 /// The newest values win; older ones that were not written yet need not be.
 #[derive(Debug)]
@@ -115,13 +112,16 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
         // A disk that has filled up is told before something has to be kept.
         let mut work = tokio::task::spawn_blocking(move || {
             let written = state::keep(&store, &wanted, &nodes)?;
-            let room = store.has_room().map_err(|error| format!("Nothing more can be kept: {error}"));
+            let room = store.has_room().map_err(state::SaveError::NoRoom);
             room.map(|()| written)
         });
         let done = match tokio::time::timeout(HANGS, &mut work).await {
             Ok(done) => done,
             Err(_) => {
-                self.found(format!("A write to {} hangs; the node goes on.", self.place.display()));
+                self.found(format!(
+                    "A write to {} hangs; the node keeps running. Check the disk.",
+                    self.place.display()
+                ));
                 work.await
             }
         };
@@ -132,14 +132,14 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
                 }
                 None
             }
-            Ok(Err(error)) => Some(error),
+            Ok(Err(error)) => Some(error.to_string()),
             Err(error) => Some(error.to_string()),
         };
         if let Some(error) = &error {
             self.found(self.complaint(error));
         } else if self.told.take().is_some() {
-            self.note(Level::Info, format!("{} can be written again; everything is kept.", self.place.display()));
-            let _ = self.notes.send(Report::Mended(ABOUT.to_owned()));
+            self.note(Level::Info, format!("{} can be written again; all state is saved.", self.place.display()));
+            let _ = self.notes.send(Report::Mended(FindingKind::StateDirectory.into()));
         }
         error.is_none()
     }
@@ -149,7 +149,7 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
             return;
         }
         self.told = Some(text.clone());
-        let _ = self.notes.send(Report::Found(Finding::new(ABOUT, text)));
+        let _ = self.notes.send(Report::Found(Finding::new(FindingKind::StateDirectory, text)));
     }
 
     fn note(&self, level: Level, text: String) {
@@ -158,8 +158,8 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
 
     fn put_back(&self, names: &[&str]) -> String {
         format!(
-            "{} in {} was gone, damaged or older than what is in force, and is written again. Did somebody remove or \
-             restore the directory?",
+            "Rewrote {} in {}: missing, damaged or out of date. Was the directory deleted or restored from a \
+             backup?",
             names.join(", "),
             self.place.display()
         )
@@ -167,8 +167,8 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
 
     fn complaint(&self, error: &str) -> String {
         format!(
-            "{error}. Free or mend {}, it is tried again. A restart before that may be taken for a replay by Heartbeat \
-             peers, or take a replay for a peer.",
+            "{error}. Free disk space or repair {}; the write will be retried. If the daemon restarts before \
+             then, Heartbeat peers may reject its packets, and it may accept replayed ones.",
             self.place.display()
         )
     }

@@ -82,7 +82,7 @@ const BEGIN_MAX: usize = 8 << 20;
 pub fn main() -> ExitCode {
     // Heart's protection against the out-of-memory killer is not for us, nor for the services that inherit from us.
     let _ = systole_sys::realtime::oom_score_adj(0);
-    let ended = bridge_from_stdin().context("the bridge to heart").and_then(|bridge| {
+    let ended = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {
         bridge.set_nonblocking(true)?;
         // One thread for work that blocks is there from the beginning, and used at least each half minute: where none can be made,
         // because the machine has no room for more, tokio would panic without any.
@@ -146,7 +146,7 @@ async fn live<W: Work + readiness::Groups>(
     let _ports = last_words::hold_ports(&begin);
     let (mut inbox, asker, known) = sit_down(&begin, reading, writing, reports, &reporter)?;
     let waiting = || {
-        let text = "An older hands still releases its resources after its heart died; waiting for it.".into();
+        let text = "Waiting for the previous daemon to finish stopping its resources.".into();
         let _ = reporter.send(Report::Note { level: Level::Warn, text });
     };
     let taken = inbox.beside(lock::take(&begin.run_dir, waiting)).await;
@@ -154,7 +154,7 @@ async fn live<W: Work + readiness::Groups>(
         // Nothing was begun here yet: whatever still runs belongs to the older hands, which releases it.
         Err(ended) => (ended, None),
         Ok(lock) => {
-            let lock = lock.with_context(|| format!("no lock in {}", begin.run_dir.display()))?;
+            let lock = lock.with_context(|| format!("cannot create a lock file in {}", begin.run_dir.display()))?;
             inbox.memory.begin();
             periods::read(&begin.run_dir).into_iter().for_each(|kept| inbox.tell_heart(ToHeart::Periods(kept)));
             let shutdown = tokio::spawn(shutdown::hand_over(asker.clone()));
@@ -184,7 +184,7 @@ async fn live<W: Work + readiness::Groups>(
         }
     };
     if matches!(ended, Next::HeartDied) {
-        inbox.log.say(Level::Crit, "Hands ends after its heart.");
+        inbox.log.say(Level::Crit, "Exiting, because the daemon's main process has died.");
     }
     inbox.notices.close(PATIENCE).await;
     inbox.hooks.close(PATIENCE).await;
@@ -237,7 +237,7 @@ async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
     let died = tokio::time::Instant::now();
     // Heartbeat's line, which people search for.
     inbox.log.say(Level::Crit, "Emergency Shutdown: Master Control process died.");
-    inbox.log.say(Level::Crit, "Heart is gone without a word; releasing everything that runs here.");
+    inbox.log.say(Level::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
     // With heart gone nothing can interrupt this: the bridge is closed and signals are only noted.
     let released = inbox.beside(work.release_everything()).await;
     inbox.empty_reports();
@@ -254,17 +254,19 @@ async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
     // Later than that they have their verdict, and would only see this node come back to leave.
     if !messages.is_empty() && died.elapsed() < begin.configuration.core.timing.deadtime() {
         match last_words::say(begin, messages, life).await {
-            Ok(()) => inbox.log.say(Level::Crit, "The other nodes are told that everything here is released."),
-            Err(why) => inbox.log.say(Level::Warn, &format!("The other nodes could not be told so: {why}.")),
+            Ok(()) => inbox.log.say(Level::Crit, "Notified the peers that all resources on this node are stopped."),
+            Err(why) => {
+                inbox.log.say(Level::Warn, &format!("Cannot notify the peers that all resources are stopped: {why:#}."))
+            }
         }
     }
 }
 
 fn tell_released(inbox: &mut Inbox, released: bool) {
     let text = if released {
-        "Everything is released."
+        "All resources are stopped."
     } else {
-        "Something may still run here; the other nodes are not told that it is free."
+        "Some resources may still be running on this node, so the peers were not asked to take over."
     };
     inbox.log.say(Level::Crit, text);
 }
@@ -284,11 +286,13 @@ enum Stay {
 async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
     let Some(left) = work.spares_for() else { return Stay::Needless };
     let seconds = left.as_secs();
-    let text = format!("Services run on here for the next systoled; without one they are released in {seconds} s.");
+    let text = format!(
+        "Services keep running without the daemon. They will be stopped unless systoled starts within {seconds} s."
+    );
     inbox.log.say(Level::Notice, &text);
     let succeeded = pauses::succeeded(&begin.run_dir, inbox.heart, left);
     if inbox.beside(succeeded).await.is_ok_and(|succeeded| succeeded) {
-        inbox.log.say(Level::Notice, "The next systoled is there, and keeps what runs here.");
+        inbox.log.say(Level::Notice, "A new systoled has started and adopted the running services.");
         return Stay::Succeeded;
     }
     work.spare(&[], Duration::ZERO);
@@ -299,11 +303,13 @@ async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
 
 /// The first line of the bridge.
 async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<Begin> {
-    let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("the bridge to heart")?;
-    let Some(line) = line else { bail!("heart ended before it said what to run") };
-    match serde_json::from_slice(&line).context("heart's first line is not understood; are both of one version?")? {
+    let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("cannot read from the heart process")?;
+    let Some(line) = line else { bail!("the heart process exited before sending the configuration") };
+    match serde_json::from_slice(&line)
+        .context("cannot parse the start-up message; the heart process may be a different version")?
+    {
         ToHands::Begin(begin) => Ok(*begin),
-        other => bail!("heart's first line must say how to begin, but was {other:?}"),
+        other => bail!("expected the start-up message from the heart process, but received {other:?}"),
     }
 }
 
@@ -369,7 +375,7 @@ fn sit_down(
         found,
         decisions: decisions::Decisions::open(begin.run_dir.clone()),
         requests,
-        signals: signals.collect::<std::io::Result<_>>().context("signal handlers")?,
+        signals: signals.collect::<std::io::Result<_>>().context("cannot install signal handlers")?,
         last_words: Default::default(),
         died: Default::default(),
         held: VecDeque::new(),

@@ -85,9 +85,12 @@ impl Words {
         self.called.get(key).map_or(key, String::as_str)
     }
 
-    /// A sentence in which people's own words stand for the keys of groups.
-    pub fn plain(&self, text: &str) -> String {
-        crate::text::renamed(text, |word| self.group(word))
+    /// Returns the message that announces the end of a finding.
+    pub fn resolved(&self, finding: &Finding) -> String {
+        match &finding.group {
+            Some(key) => format!("Resolved: {} ({})", finding.about, self.group(key)),
+            None => format!("Resolved: {}", finding.about),
+        }
     }
 
     /// Nothing for what tells people nothing.
@@ -98,11 +101,11 @@ impl Words {
                 (Weight::Detail, self.row(event, 0).people?.1)
             }
             Fact::Event(event) => self.row(event, 0).people?,
-            Fact::Died(node) => (Weight::News, format!("the daemon of {node} died; nothing runs there any more")),
+            Fact::Died(node) => (Weight::News, format!("the daemon of {node} died; all its services are stopped")),
             Fact::Found(Finding { remark: true, text, .. }) => (Weight::Detail, text.clone()),
-            Fact::Found(finding) => (Weight::Trouble, self.plain(&finding.text)),
-            Fact::Mended(Finding { remark: true, about, .. }) => (Weight::Detail, format!("{about}: well again")),
-            Fact::Mended(finding) => (Weight::News, self.plain(&format!("{}: well again", finding.about))),
+            Fact::Found(finding) => (Weight::Trouble, finding.text.clone()),
+            Fact::Mended(finding) if finding.remark => (Weight::Detail, self.resolved(finding)),
+            Fact::Mended(finding) => (Weight::News, self.resolved(finding)),
         })
     }
 

@@ -5,7 +5,7 @@ use super::agent::systemd::{Bus, Unit};
 use super::agent::{Action, Failure, Limits};
 use super::work::Report;
 use crate::bridge::{Begin, Level};
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::socket::{READERS, group_id};
 use crate::state::{Directory, Store, Writer};
 use std::io::{self, ErrorKind};
@@ -22,6 +22,24 @@ const FILE: &str = "web";
 const WITHIN: Duration = Duration::from_secs(20);
 /// Until it is tried again.
 const AGAIN: Duration = Duration::from_secs(60);
+
+/// Why the status page is not served.
+#[derive(Debug, thiserror::Error)]
+pub enum StatusPageError {
+    #[error(
+        "access from other hosts requires a token, which cannot be read ({error}). Create one with \
+         `(umask 077; openssl rand -hex 16 >{file})`, then run: systole reload"
+    )]
+    NoToken { file: PathBuf, error: io::Error },
+    #[error(
+        "systemd is not running, so the page cannot be started as an unprivileged user. Start it manually: systole web"
+    )]
+    NoSystemd,
+    #[error("cannot write to {0}: {1}")]
+    Write(PathBuf, io::Error),
+    #[error(transparent)]
+    Unit(Failure),
+}
 
 /// Where the daemon of this machine wants the page to be served; nothing where its files say nothing.
 ///
@@ -44,11 +62,11 @@ pub fn is_open(places: &[SocketAddr]) -> bool {
 /// Has the page served as ha.cf says.
 pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
     // A closed channel means that hands ends.
-    let about = "the page for browsers";
+    let about = FindingKind::WebPage;
     loop {
         match begin.settle().await {
             Ok(done) => {
-                let _ = notes.send(Report::Mended(about.to_owned()));
+                let _ = notes.send(Report::Mended(about.into()));
                 if let Some(text) = done {
                     let _ = notes.send(Report::Note { level: Level::Info, text });
                 }
@@ -56,7 +74,7 @@ pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
             }
             Err(why) => {
                 // No service hangs on it.
-                let finding = Finding::new(about, format!("#@ web: the page is not served: {why}"));
+                let finding = Finding::new(about, format!("#@ web: cannot serve the status page: {why}"));
                 let _ = notes.send(Report::Found(Finding { remark: true, ..finding }));
             }
         }
@@ -87,7 +105,7 @@ impl Serving {
     ///
     /// # Errors
     /// Why the page is not served.
-    pub async fn settle(&self) -> Result<Option<String>, String> {
+    pub async fn settle(&self) -> Result<Option<String>, StatusPageError> {
         if self.places.is_empty() {
             if std::fs::remove_file(self.run_dir.join(FILE)).is_err() {
                 return Ok(None);
@@ -99,29 +117,25 @@ impl Serving {
             if enabled {
                 self.act(Action::Start).await?;
             }
-            return Ok(Some("#@ web stands in ha.cf no more: the page is not served there.".to_owned()));
+            return Ok(Some(
+                "#@ web was removed from ha.cf: the status page is no longer served at that address.".to_owned(),
+            ));
         }
         let mut word = Vec::new();
         if is_open(&self.places) {
             let file = self.config_dir.join(WORD);
-            word = std::fs::read(&file).map_err(|error| {
-                let file = file.display();
-                format!(
-                    "other machines could reach it, so browsers must know a word, and there is none ({error}); make one, then \
-                     systole reload: (umask 077; openssl rand -hex 16 >{file})"
-                )
-            })?;
+            word = std::fs::read(&file).map_err(|error| StatusPageError::NoToken { file, error })?;
         }
         if !Path::new("/run/systemd/system").exists() {
-            return Err("no systemd runs here that could start it without rights; by hand: systole web".to_owned());
+            return Err(StatusPageError::NoSystemd);
         }
         let lines: Vec<String> = self.places.iter().map(SocketAddr::to_string).collect();
         let said = self.say(WORD, &word).and_then(|word| Ok(self.say(FILE, lines.join("\n").as_bytes())? || word));
-        if said.map_err(|error| format!("{}: {error}", self.run_dir.display()))? {
+        if said.map_err(|error| StatusPageError::Write(self.run_dir.clone(), error))? {
             self.act(Action::Stop).await?;
         }
         self.act(Action::Start).await?;
-        Ok(Some(format!("The page for browsers is served by {UNIT}: http://{}/", lines.join("/ http://"))))
+        Ok(Some(format!("The status page is served by {UNIT}: http://{}/", lines.join("/ http://"))))
     }
 
     /// Writes a file for the process of the unit, which may read nothing of root's; true when it was another one before.
@@ -137,8 +151,8 @@ impl Serving {
         Ok(true)
     }
 
-    async fn act(&self, action: Action) -> Result<(), String> {
+    async fn act(&self, action: Action) -> Result<(), StatusPageError> {
         let limits = Limits { start: WITHIN, stop: WITHIN, monitor: WITHIN };
-        self.unit.act(action, &limits).await.map(drop).map_err(|Failure { why, .. }| why)
+        self.unit.act(action, &limits).await.map(drop).map_err(StatusPageError::Unit)
     }
 }

@@ -29,7 +29,7 @@ pub struct Pauses {
 impl Pauses {
     pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Pauses {
         let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
-        let lost = "a maintenance cannot be kept; it is over when both processes of this node are started anew";
+        let lost = "cannot save the maintenance state, so it would not survive a daemon restart";
         Pauses { keeping: Keeping::start(store.clone(), FILE, lost, notes.clone()), store, notes }
     }
 
@@ -45,12 +45,12 @@ impl Pauses {
                     return None;
                 }
                 Some(pause) => return pause,
-                None => format!("its {} bytes are not what was written", bytes.len()),
+                None => format!("{} bytes of invalid content", bytes.len()),
             },
         };
         let text = format!(
-            "The file {FILE} in the state directory cannot be read ({why}): if there was a maintenance, this node knows of it only \
-             by the others; to switch it on again: systole maintenance on"
+            "Cannot read the file {FILE} in the state directory ({why}). If maintenance was on and no peer \
+             remembers it, run: systole maintenance on"
         );
         let _ = self.notes.send(Report::Note { level: Level::Error, text });
         None

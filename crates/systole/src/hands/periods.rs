@@ -16,5 +16,5 @@ pub fn read(run_dir: &Path) -> Option<Periods> {
 /// For the same reason a failed write is reported to nobody.
 pub fn keeping(run_dir: &Path) -> Keeping {
     let store = Store::new(Directory::until_boot(run_dir), Writer::Hands);
-    Keeping::start(store, FILE, "periods cannot be kept", tokio::sync::mpsc::unbounded_channel().0)
+    Keeping::start(store, FILE, "cannot save the uptime of the groups", tokio::sync::mpsc::unbounded_channel().0)
 }

@@ -3,7 +3,7 @@
 
 use super::work::Report;
 use crate::bridge::Level;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::seldom::Once;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -26,9 +26,6 @@ const FILES: usize = 32;
 const BYTES: u64 = 48 << 20;
 /// Between two tries on a disk that is full or broken.
 const AGAIN: Duration = Duration::from_secs(30);
-
-/// What people are told of.
-const ABOUT: &str = "the recording";
 
 /// The end of the recording at the inbox.
 #[derive(Debug)]
@@ -61,7 +58,9 @@ impl Record {
             match std::thread::Builder::new().name("record".into()).stack_size(STACK).spawn(run) {
                 Ok(_) => Some(queue),
                 Err(error) => {
-                    let text = format!("no thread for the recording: {error}; the node runs on without it");
+                    let text = format!(
+                        "cannot start the recording thread: {error}; the node keeps running without a recording"
+                    );
                     let _ = notes.send(Report::Note { level: Level::Warn, text });
                     None
                 }
@@ -132,7 +131,7 @@ impl Writer {
             }
             match self.write(begins, &batch) {
                 Ok(()) if begins && self.failing.ends() => {
-                    let _ = self.notes.send(Report::Mended(ABOUT.to_owned()));
+                    let _ = self.notes.send(Report::Mended(FindingKind::Recording.into()));
                 }
                 Ok(()) => {}
                 Err(error) => self.failed(&error, count),
@@ -158,12 +157,13 @@ impl Writer {
         self.lost.fetch_add(count, Ordering::Relaxed);
         if self.failing.begins() {
             let text = format!(
-                "The recording in {} cannot be written: {error}. The node runs on without it; free or mend that place, \
-                 or start without --record. It is tried again every {} s.",
+                "Cannot write the recording in {}: {error}. The node keeps running. Free disk space, repair the \
+                 directory, or start without --record. Retrying every {} s.",
                 self.directory.display(),
                 AGAIN.as_secs()
             );
-            let _ = self.notes.send(Report::Found(Finding { remark: true, ..Finding::new(ABOUT, text) }));
+            let _ =
+                self.notes.send(Report::Found(Finding { remark: true, ..Finding::new(FindingKind::Recording, text) }));
         }
     }
 }

@@ -25,9 +25,10 @@ impl Rule {
         let copies = core.groups.iter().any(|group| group.copy.is_some());
         Rule {
             rule: (core.third.is_some())
-                .then(|| keeping(rule::RULE, "the rule of the third voice cannot be kept, so it stays as it is")),
-            rights: copies
-                .then(|| keeping(rights::RIGHTS, "the right to go on alone cannot be kept, so no copy here gets it")),
+                .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
+            rights: copies.then(|| {
+                keeping(rights::RIGHTS, "cannot save write grants, so this node cannot run without its replica")
+            }),
         }
     }
 

@@ -41,10 +41,12 @@ async fn listen(requests: &mpsc::Sender<Request>) -> zbus::Result<()> {
     let mut delay = delay(&logind).await?;
     loop {
         let signal = poll_fn(|cx| Pin::new(&mut announced).poll_next(cx)).await;
-        let Some(signal) = signal else { return Err(zbus::Error::Failure("the bus is gone".to_owned())) };
+        let Some(signal) = signal else {
+            return Err(zbus::Error::Failure("the D-Bus connection was closed".to_owned()));
+        };
         if signal.body().deserialize::<bool>()? {
             let (reply, answer) = oneshot::channel();
-            let who = "logind, because this machine shuts down".to_owned();
+            let who = "logind (system shutdown)".to_owned();
             let request = Request { ask: Ask::Standby { which: Which::All }, who, reply };
             if requests.send(request).await.is_ok() {
                 // Refused or done: there is nothing more to wait for.
@@ -60,7 +62,7 @@ async fn listen(requests: &mpsc::Sender<Request>) -> zbus::Result<()> {
 
 /// While it is open, logind waits with a shutdown, for `InhibitDelayMaxSec` at most.
 async fn delay(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
-    let words = ("shutdown", "Systole", "the other node takes the services over", "delay");
+    let words = ("shutdown", "Systole", "Moving services to the peer node", "delay");
     // Not started for this: where it does not run, it announces nothing.
     let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &words).await?;
     if let Some(delay) = &delay {

@@ -35,7 +35,7 @@ impl Silences {
             }
             Found::Absent | Found::Unreadable(_) => Book::default(),
         };
-        let lost = "the lengths of silences cannot be kept; early verdicts are learnt anew after a restart";
+        let lost = "cannot save the heartbeat statistics, so fast failure detection must relearn them after a restart";
         Silences { book, nodes, keepalive, keeping: Keeping::start(store, FILE, lost, notes) }
     }
 

@@ -7,7 +7,7 @@ use super::keeping::Keeping;
 use super::news::Words;
 use super::work::Report;
 use crate::bridge::{Begin, Level};
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::state::{Directory, Found, Store, Writer, rights};
 use crate::text::several;
 use crate::time::Local;
@@ -19,7 +19,6 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
 const FILE: &str = "split-brains";
-const ABOUT: &str = "a past split brain";
 /// The peer is sent at most this many groups, so that a thousand of them do not flood a link that has just come back.
 const SENT_MAX: usize = 16;
 
@@ -117,7 +116,7 @@ impl SplitBrains {
     }
 
     fn save(&mut self) {
-        let lost = "the record of a split brain cannot be saved";
+        let lost = "cannot save the record of a split brain";
         let file =
             self.file.get_or_insert_with(|| Keeping::start(self.store.clone(), FILE, lost, self.reports.clone()));
         let open = Vec::from_iter(self.open.clone());
@@ -129,7 +128,7 @@ impl SplitBrains {
     fn publish(&self) {
         self.picture.send_modify(|picture| match self.finding() {
             Some(finding) => _ = picture.add(finding),
-            None => _ = picture.remove(ABOUT),
+            None => _ = picture.remove(&FindingKind::SplitBrain.into()),
         });
     }
 
@@ -140,9 +139,9 @@ impl SplitBrains {
         let (date, time) = (end.date(), end.time());
         let text = format!(
             "a split brain ended on {date} at {time}: {groups} ran on both {me} and {peer}. Compare the data that each has \
-             written, then: systole cleanup"
+             written, then run: systole cleanup"
         );
-        Some(Finding::new(ABOUT, text))
+        Some(Finding::new(FindingKind::SplitBrain, text))
     }
 }
 

@@ -316,7 +316,7 @@ async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
     assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { .. })));
     heart.say(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
-    assert!(log(&dir).contains("Heart sent a line that is not understood"), "{}", log(&dir));
+    assert!(log(&dir).contains("Cannot parse a message from the heart process"), "{}", log(&dir));
     assert!(!log(&dir).contains('\x1b'));
 }
 
@@ -327,7 +327,7 @@ async fn signals_to_hands_are_noted_and_nothing_else() {
     let mut heart = Heart::ready().await;
     for (signal, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT"), (Signal::HUP, "SIGHUP")] {
         kill_process(getpid(), signal).unwrap();
-        heart.logs(&format!("Hands got {name}; heart decides.")).await;
+        heart.logs(&format!("The hands process ignored {name}; the heart process handles signals.")).await;
     }
     heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
     assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { .. })), "it still works");
@@ -358,7 +358,7 @@ async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
     heart.say(&ToHands::Remember { generation: 5 }).await;
     heart.say(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
-    assert!(log(&dir).contains("ERROR: Generation 5 could not be kept: "), "{}", log(&dir));
+    assert!(log(&dir).contains("ERROR: Cannot save generation 5: "), "{}", log(&dir));
 }
 
 #[tokio::test]
@@ -381,5 +381,5 @@ async fn hands_does_not_begin_without_begin() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     ours.write_all(b"\"end\"\n").await.unwrap();
     let ended = live(theirs, |_: &Begin, _| -> Scripted { panic!("nothing to make an executor for") }).await;
-    assert!(ended.unwrap_err().to_string().contains("must say how to begin"));
+    assert!(ended.unwrap_err().to_string().contains("expected the start-up message"));
 }

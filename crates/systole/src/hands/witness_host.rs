@@ -5,7 +5,7 @@ use super::folder::etcd::Etcd;
 use super::work::Report;
 use crate::machine::surroundings::interfaces;
 use crate::media::resolve;
-use crate::protocol::{Finding, WITNESS_HOST};
+use crate::protocol::{Finding, FindingKind};
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::{Configuration, Folder, Witness};
@@ -46,8 +46,8 @@ async fn check(configuration: Configuration, mut peer: watch::Receiver<Vec<IpAdd
     loop {
         let peer_addresses = peer.borrow_and_update().clone();
         let _ = reports.send(match find(&configuration, peer_addresses).await {
-            Some(dependence) => Report::Found(Finding::new(WITNESS_HOST, dependence)),
-            None => Report::Mended(WITNESS_HOST.to_owned()),
+            Some(dependence) => Report::Found(Finding::new(FindingKind::WitnessHost, dependence)),
+            None => Report::Mended(FindingKind::WitnessHost.into()),
         });
         if let Ok(Err(_)) = tokio::time::timeout(every, peer.changed()).await {
             return;

@@ -3,7 +3,7 @@
 
 use crate::bridge::{Errand, Level};
 use crate::protocol::decision::Stage;
-use crate::protocol::{Detail, Finding};
+use crate::protocol::{Detail, Finding, FindingKey};
 use std::time::Duration;
 use systole_core::{Condition, Event, GroupId, Input};
 
@@ -34,7 +34,7 @@ pub enum Report {
     Told(Event),
     /// Something is amiss here until `Mended` says the same words.
     Found(Finding),
-    Mended(String),
+    Mended(FindingKey),
     /// All that a watcher finds now, in place of its last list. It writes its own lines to the log.
     Listed(Source, Vec<Detail>),
 }

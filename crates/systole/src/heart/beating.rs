@@ -28,6 +28,7 @@ use crate::media::background::{Background, Bell};
 use crate::media::resolve::Fallback;
 use crate::media::witness::{Place, Way};
 use crate::media::{Change, Media};
+use anyhow::Context;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use systole_config::Configuration;
@@ -55,7 +56,7 @@ pub struct Heart {
     configuration: Configuration,
     session: Session,
     /// Other keys, while they are read.
-    new_keys: Option<Background<OfNode>>,
+    new_keys: Option<Background<OfNode, anyhow::Error>>,
     media: Media,
     /// Whether frames wake this process.
     doze: dozing::Doze,
@@ -115,11 +116,10 @@ impl Heart {
         hands: Hands,
         signals: Signals,
         lock: std::fs::File,
-    ) -> Result<Heart, String> {
+    ) -> anyhow::Result<Heart> {
         let now_ns = wait::monotonic_ns();
-        let refused = |what: &str, e: std::io::Error| format!("cannot open {what}: {e}");
         let uuid = identity.uuid;
-        let bell = Bell::new().map_err(|e| refused("a descriptor for events", e))?;
+        let bell = Bell::new().context("cannot create an eventfd")?;
         let recorder = Recorder::new(hands.is_recording(), &configuration.core, &identity, Moment(now_ns));
         let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
         let mut observer = Observer::new(&core, crate::VERSION);
@@ -139,10 +139,10 @@ impl Heart {
             new_keys: None,
             hands,
             signals,
-            watch: Watch::links().map_err(|e| refused("the kernel's event socket", e))?,
+            watch: Watch::links().context("cannot open a netlink socket")?,
             links: Links::default(),
             bell,
-            timer: Timer::new().map_err(|e| refused("a timer", e))?,
+            timer: Timer::new().context("cannot create a timer")?,
             load: Load::open(),
             rejects: Rejects::default(),
             notifier: Notifier::from_environment().unwrap_or_default(),

@@ -69,7 +69,7 @@ impl Hands {
         self.life += 1;
         self.start_again_at_ns = None;
         if let Err(e) = self.try_start() {
-            self.note = Some(format!("Hands could not be started before: {e}."));
+            self.note = Some(format!("An earlier attempt to start the process that runs the resources failed: {e}."));
             self.start_again_at_ns = Some(now_ns + PAUSE_NS);
             return;
         }
@@ -155,7 +155,7 @@ impl Hands {
                 self.outgoing.extend_from_slice(&bytes);
                 self.presses = true;
             }
-            Err(e) => self.note = Some(format!("A line for hands could not be written: {e}.")),
+            Err(e) => self.note = Some(format!("Cannot encode a message for the hands process: {e}.")),
         }
     }
 
@@ -185,7 +185,7 @@ impl Hands {
     ///
     /// # Errors
     /// The line is too long; nothing was queued.
-    pub fn record(&mut self, entry: &Entry) -> Result<usize, String> {
+    pub fn record(&mut self, entry: &Entry) -> std::io::Result<usize> {
         let line = bridge::record_line(entry)?;
         self.outgoing.extend_from_slice(&line);
         Ok(line.len())
@@ -212,7 +212,7 @@ impl Hands {
             }
         }
         if self.outgoing.len() > UNREAD_MAX {
-            self.note = Some("The hands before did not read what heart wrote, and was killed.".into());
+            self.note = Some("The process that runs the resources stopped reading its messages and was killed.".into());
             self.kill();
         }
     }

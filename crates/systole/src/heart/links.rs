@@ -3,6 +3,7 @@
 
 use crate::media::background::{Background, Bell};
 use std::collections::BTreeMap;
+use std::io;
 use systole_sys::netlink::{Interface, Netlink};
 
 /// What an event changed, in the order in which it is to be told.
@@ -19,7 +20,7 @@ pub enum Change {
 pub struct Links {
     /// Name and carrier by the kernel's number, which stays when the name changes.
     known: BTreeMap<u32, (String, bool)>,
-    listing: Option<Background<Vec<Interface>>>,
+    listing: Option<Background<Vec<Interface>, io::Error>>,
     /// An event came while they were listed: the list may be older than that.
     overtaken: bool,
 }
@@ -29,11 +30,8 @@ impl Links {
     ///
     /// # Errors
     /// There is no thread to be had.
-    pub fn list(&mut self, bell: &Bell) -> Result<(), String> {
-        let list = || {
-            let listed = Netlink::open().and_then(|mut netlink| netlink.interfaces());
-            listed.map_err(|e| format!("cannot list the interfaces: {e}"))
-        };
+    pub fn list(&mut self, bell: &Bell) -> io::Result<()> {
+        let list = || Netlink::open().and_then(|mut netlink| netlink.interfaces());
         self.overtaken = false;
         self.listing = Some(Background::begin(Some(bell), list)?);
         Ok(())
@@ -43,7 +41,7 @@ impl Links {
     ///
     /// # Errors
     /// The kernel refuses it.
-    pub fn listed(&mut self, bell: &Bell) -> Result<Vec<Change>, String> {
+    pub fn listed(&mut self, bell: &Bell) -> io::Result<Vec<Change>> {
         let Some(listed) = self.listing.as_ref().and_then(Background::take) else { return Ok(Vec::new()) };
         self.listing = None;
         let listed = listed?;

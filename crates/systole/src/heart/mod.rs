@@ -15,8 +15,9 @@ use crate::bridge::{Begin, Level};
 use crate::machine::{draw_life, running};
 use crate::media::witness::Place;
 use crate::paths::Paths;
-use crate::protocol::{FILES, Finding};
+use crate::protocol::{Finding, FindingKind};
 use crate::state::accepted;
+use anyhow::Context;
 use std::process::ExitCode;
 use systole_config::{Configuration, LogTarget, Sources};
 use systole_sys::realtime::{self, RealtimeError};
@@ -42,19 +43,20 @@ pub fn run(start: Start) -> ExitCode {
     match begin(start) {
         Ok(mut heart) => heart.beat(),
         Err(why) => {
-            eprintln!("systoled: {why}");
+            eprintln!("systoled: {why:#}");
             ExitCode::from(1)
         }
     }
 }
 
-fn begin(start: Start) -> Result<beating::Heart, String> {
+fn begin(start: Start) -> anyhow::Result<beating::Heart> {
     let lock = running::lock(&start.paths.run_dir)?;
-    let (identity, warning) = identity::load(&start.paths.state_dir)?;
+    let (identity, warning) =
+        identity::load(&start.paths.state_dir).context("cannot generate a node UUID from /dev/urandom")?;
     let life = draw_life();
     let unkept = accepted::keep(&start.paths.state_dir, &start.accepted).err();
     let listened = [Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::User1, Signal::User2, Signal::Child];
-    let signals = Signals::open(&listened).map_err(|e| format!("cannot listen to signals: {e}"))?;
+    let signals = Signals::open(&listened).context("cannot install signal handlers")?;
     let begin = Begin {
         configuration: start.configuration.clone(),
         state_dir: start.paths.state_dir,
@@ -72,22 +74,23 @@ fn begin(start: Start) -> Result<beating::Heart, String> {
     hands.start(systole_sys::wait::monotonic_ns());
     hands.log(Level::Info, format!("Configuration validated. Starting systole {}", crate::VERSION));
     hands.log(Level::Info, format!("Heartbeat generation: {}", identity.generation.0));
-    start.instead.into_iter().for_each(|instead| hands.found(Finding::new(FILES, instead)));
-    for text in warning.into_iter().chain(unkept) {
+    start.instead.into_iter().for_each(|instead| hands.found(Finding::new(FindingKind::Configuration, instead)));
+    for text in warning.into_iter().chain(unkept.map(|error| error.to_string())) {
         hands.log(Level::Warn, text);
     }
     if let Some(open) = start.configuration.protection.as_ref().and_then(|protection| protection.open()) {
-        hands.log(Level::Warn, format!("Frames can be forged: {open}."));
+        hands.log(Level::Warn, format!("Heartbeats can be forged: {open}."));
     }
     if start.configuration.core.nodes.len() > 3 {
-        let text = "the cluster has more than three nodes: nobody takes over from one that falls silent; name two or three in ha.cf";
-        hands.found(Finding::new("the number of nodes", text));
+        let text = "the cluster has more than three nodes, so there is no failover from an unreachable node; list at \
+             most three in ha.cf";
+        hands.found(Finding::new(FindingKind::NodeCount, text));
     }
     for lacks in become_realtime(&start.configuration) {
         let text = lacks.to_string();
         let about = match lacks {
-            RealtimeError::Memory(_) => "locked memory",
-            RealtimeError::Fifo(..) | RealtimeError::Group => "the real-time class",
+            RealtimeError::Memory(_) => FindingKind::LockedMemory,
+            RealtimeError::Fifo(..) | RealtimeError::Group => FindingKind::Realtime,
             _ => {
                 hands.log(Level::Warn, text);
                 continue;

@@ -73,7 +73,7 @@ impl Pings {
     ///
     /// # Errors
     /// A sentence, once: no socket can be had. It is tried again with each beat.
-    pub fn send(&mut self, keys: &Keys, sent_at_s: u64, now_ns: u64) -> Result<(), String> {
+    pub fn send(&mut self, keys: &Keys, sent_at_s: u64, now_ns: u64) -> std::io::Result<()> {
         if self.targets.is_empty() {
             return Ok(());
         }
@@ -121,7 +121,7 @@ impl Pings {
         answered
     }
 
-    fn open(&mut self) -> Result<(), String> {
+    fn open(&mut self) -> std::io::Result<()> {
         if self.echo.is_some() {
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl Pings {
                 Ok(())
             }
             Err(_) if !self.refused.begins() => Ok(()),
-            Err(e) => Err(format!("no host can be pinged, so all ping nodes count as dead: {e}")),
+            Err(e) => Err(e),
         }
     }
 }

@@ -2,7 +2,7 @@
 //! Not here: files; hands writes them (hands/record.rs).
 
 use super::hands::Hands;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
 use systole_core::{Cluster, Identity, Input, Moment, Output, Settings};
 use systole_sys::wait;
@@ -61,7 +61,7 @@ impl Recorder {
 
     fn head(&mut self, core: &Cluster, hands: &mut Hands) {
         if self.lost > 0 && self.hands_life == hands.life() {
-            let why = format!("a gap of {} inputs or more follows; the next file begins behind it", self.lost);
+            let why = format!("at least {} inputs were lost here; the recording continues in the next file", self.lost);
             self.say(hands, &Entry::End { why });
         }
         let again = self.hands_life != 0 && self.hands_life != hands.life();
@@ -80,7 +80,8 @@ impl Recorder {
             Ok(bytes) => self.bytes += bytes,
             Err(why) => {
                 self.on = false;
-                let finding = Finding::new("the recording", format!("Recording ends, the node runs on: {why}."));
+                let finding =
+                    Finding::new(FindingKind::Recording, format!("Recording stopped: {why}. The node keeps running."));
                 hands.found(Finding { remark: true, ..finding });
             }
         }

@@ -4,7 +4,7 @@
 
 use super::hands::Hands;
 use crate::bridge::Level;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -19,9 +19,6 @@ use systole_sys::watchdog::{Flaw, Watchdog as Device, look};
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 /// What the end waits for a driver that hangs.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// What people are told of.
-const ABOUT: &str = "the watchdog";
 
 #[derive(Debug)]
 pub struct Watchdog {
@@ -43,7 +40,7 @@ impl Watchdog {
         let mut warn = |flaw: &Flaw| {
             let text = format!("The watchdog {shown} {flaw} ({}).", flaw.cure());
             let remark = matches!(flaw, Flaw::NoMagicClose | Flaw::Pipe);
-            hands.found(Finding { remark, ..Finding::new(ABOUT, text) });
+            hands.found(Finding { remark, ..Finding::new(FindingKind::Watchdog, text) });
         };
         let device = match Device::open(path, timeout(configuration.core.timing.deadtime())) {
             Ok(device) => device,
@@ -56,12 +53,12 @@ impl Watchdog {
         match look(path) {
             Some(flaw @ (Flaw::NoWayOut | Flaw::NoMagicClose | Flaw::Pipe)) => warn(&flaw),
             _ => {
-                let text = format!("The watchdog {shown} restarts this machine {seconds} s after the last beat.");
+                let text = format!("The watchdog {shown} reboots this node if the daemon hangs for {seconds} s.");
                 hands.log(Level::Info, text);
             }
         }
         let started = Watchdog::start(device, configuration.realtime, monotonic_ns());
-        let unused = |error| Finding::new(ABOUT, format!("The watchdog {shown} is not used: {error}."));
+        let unused = |error| Finding::new(FindingKind::Watchdog, format!("The watchdog {shown} is not used: {error}."));
         started.map_err(|error| hands.found(unused(error))).ok()
     }
 

@@ -38,15 +38,12 @@ impl AsFd for Bell {
 
 /// Work under way. Dropped, its result is dropped too.
 #[derive(Debug)]
-pub struct Background<T>(Receiver<Result<T, String>>);
+pub struct Background<T, E = super::LinkError>(Receiver<Result<T, E>>);
 
-impl<T: Send + 'static> Background<T> {
+impl<T: Send + 'static, E: From<io::Error> + Send + 'static> Background<T, E> {
     /// # Errors
     /// There is no thread to be had.
-    pub fn begin(
-        bell: Option<&Bell>,
-        work: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<Background<T>, String> {
+    pub fn begin(bell: Option<&Bell>, work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<Self, E> {
         let (tell, result) = channel();
         let bell = bell.cloned();
         let work = move || {
@@ -55,15 +52,17 @@ impl<T: Send + 'static> Background<T> {
             bell.iter().for_each(Bell::ring);
         };
         let thread = std::thread::Builder::new().name("background".into()).stack_size(STACK).spawn(work);
-        thread.map(|_| Background(result)).map_err(|e| format!("no thread for it: {e}"))
+        thread.map(|_| Background(result)).map_err(|e| io::Error::other(format!("cannot start a thread: {e}")).into())
     }
 
     /// `None` while it goes on.
-    pub fn take(&self) -> Option<Result<T, String>> {
+    pub fn take(&self) -> Option<Result<T, E>> {
         match self.0.try_recv() {
             Ok(result) => Some(result),
             Err(TryRecvError::Empty) => None,
-            Err(TryRecvError::Disconnected) => Some(Err("it ended without a result".to_owned())),
+            Err(TryRecvError::Disconnected) => {
+                Some(Err(io::Error::other("a background thread exited without a result").into()))
+            }
         }
     }
 }

@@ -4,7 +4,7 @@
 use super::background::{Background, Bell};
 use super::resolve::{self, Fallback};
 use super::serial_line::SerialLine;
-use super::{Change, Line, Media, Slot};
+use super::{Change, Line, LinkError, Media, Slot};
 use std::io;
 use std::net::{IpAddr, SocketAddrV4, SocketAddrV6};
 use systole_config::Medium;
@@ -48,7 +48,7 @@ impl Media {
                 slot.retry_at_ns = now_ns + RETRY_NS;
                 match begin_opening(&slot.medium, &self.services, &self.fallback, &self.bell) {
                     Ok(opening) => slot.line = Line::Opening(opening),
-                    Err(why) => return Some(self.failed(index, why)),
+                    Err(why) => return Some(self.failed(index, why.to_string())),
                 }
                 None
             }
@@ -68,7 +68,7 @@ impl Media {
                     (slot.line, slot.fault) = (line, None);
                     Some(self.change(index))
                 }
-                Err(why) => Some(self.failed(index, why)),
+                Err(why) => Some(self.failed(index, why.to_string())),
             },
             _ => None,
         }
@@ -115,7 +115,7 @@ impl Media {
                 && let Ok(join) = line.joining_anew()
             {
                 // It may wait for a lock of the kernel.
-                let _ = Background::begin(None, move || join().map_err(|error| error.to_string()));
+                let _ = Background::begin(None, join);
             }
         }
     }
@@ -129,10 +129,10 @@ impl Media {
         }
         slot.retry_at_ns = now_ns + RETRY_NS;
         let Line::Serial(line) = std::mem::replace(&mut slot.line, Line::Closed) else { return None };
-        let again = move || line.open_again().map(|line| Line::Serial(Box::new(line))).map_err(|e| e.to_string());
+        let again = move || line.open_again().map(|line| Line::Serial(Box::new(line))).map_err(LinkError::Io);
         match Background::begin(Some(&self.bell), again) {
             Ok(opening) => slot.line = Line::Opening(opening),
-            Err(why) => return Some(self.failed(index, why)),
+            Err(why) => return Some(self.failed(index, why.to_string())),
         }
         None
     }
@@ -148,8 +148,8 @@ fn begin_looking(medium: &Medium, before: IpAddr, fallback: &Fallback, bell: &Be
     }
     let fallback = fallback.clone();
     let look = move || match resolve::look_up(&host, before.is_ipv6(), &fallback)? {
-        now if now == before => Err("it is where it was".to_owned()),
-        now => ucast(&device, now, port).map(Line::Udp).map_err(|e| e.to_string()),
+        now if now == before => Err(LinkError::AddressUnchanged),
+        now => ucast(&device, now, port).map(Line::Udp).map_err(LinkError::Io),
     };
     Background::begin(Some(bell), look).ok()
 }
@@ -159,13 +159,13 @@ fn begin_opening(
     services: &[IpAddr],
     fallback: &Fallback,
     bell: &Bell,
-) -> Result<Background<Line>, String> {
+) -> Result<Background<Line>, LinkError> {
     let (medium, services, fallback) = (medium.clone(), services.to_vec(), fallback.clone());
     Background::begin(Some(bell), move || opened(medium, &services, &fallback))
 }
 
 /// May wait, for a name or the kernel.
-fn opened(medium: Medium, services: &[IpAddr], fallback: &Fallback) -> Result<Line, String> {
+fn opened(medium: Medium, services: &[IpAddr], fallback: &Fallback) -> Result<Line, LinkError> {
     // The stored address comes first, as a silent name server takes many seconds. The name is looked up once the link is open.
     let address = |host: &str, v6| {
         let stored = if host.parse::<IpAddr>().is_ok() { None } else { fallback.address(host, v6) };
@@ -176,13 +176,13 @@ fn opened(medium: Medium, services: &[IpAddr], fallback: &Fallback) -> Result<Li
         Medium::Mcast { device, group, port, ttl, loopback } => UdpLink::mcast(&device, group, port, ttl, loopback),
         Medium::Mcast6 { device, group, port, hops, loopback } => UdpLink::mcast6(&device, group, port, hops, loopback),
         Medium::Serial { tty, baud } => {
-            let link = SerialLink::open(&tty, baud).map_err(|e| e.to_string())?;
+            let link = SerialLink::open(&tty, baud).map_err(LinkError::Io)?;
             return Ok(Line::Serial(Box::new(SerialLine::new(link))));
         }
         Medium::Ucast { device, host, port } => ucast(&device, address(&host, false)?, port),
         Medium::Ucast6 { device, host, port } => ucast(&device, address(&host, true)?, port),
     };
-    link.map(Line::Udp).map_err(|e| e.to_string())
+    link.map(Line::Udp).map_err(LinkError::Io)
 }
 
 fn ucast(device: &str, peer: IpAddr, port: u16) -> io::Result<UdpLink> {

@@ -1,5 +1,6 @@
 //! Names of other hosts. Looking one up may take seconds, so it never happens in the loop.
 
+use super::LinkError;
 use super::background::Background;
 use crate::state;
 use std::fs::File;
@@ -59,7 +60,7 @@ impl Resolving {
     ///
     /// # Errors
     /// What the resolver said; the next call asks again.
-    pub fn address(&mut self, host: &str, v6: bool, fallback: &Fallback) -> Result<Option<IpAddr>, String> {
+    pub fn address(&mut self, host: &str, v6: bool, fallback: &Fallback) -> Result<Option<IpAddr>, LinkError> {
         if host.parse::<IpAddr>().is_ok() {
             return look_up(host, v6, fallback).map(Some);
         }
@@ -78,7 +79,7 @@ impl Resolving {
 ///
 /// # Errors
 /// A sentence: the name is not known, or has no address of that family.
-pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, String> {
+pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, LinkError> {
     if let Ok(literal) = host.parse::<IpAddr>() {
         return if literal.is_ipv6() == v6 { Ok(literal) } else { Err(wrong_family(host, v6)) };
     }
@@ -87,9 +88,7 @@ pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, Stri
     }
     match (host, 0).to_socket_addrs() {
         Ok(found) => found.map(|a| a.ip()).find(|ip| ip.is_ipv6() == v6).ok_or_else(|| wrong_family(host, v6)),
-        Err(e) => fallback
-            .address(host, v6)
-            .ok_or_else(|| format!("the name {host} is not known here ({e}); an address needs no name service")),
+        Err(error) => fallback.address(host, v6).ok_or_else(|| LinkError::Unresolved { host: host.to_owned(), error }),
     }
 }
 
@@ -97,11 +96,11 @@ pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, Stri
 ///
 /// # Errors
 /// A sentence: there is none.
-pub fn gateway() -> Result<Ipv4Addr, String> {
-    let table = File::open("/proc/thread-self/net/route").map_err(|e| format!("/proc/net/route: {e}"))?;
+pub fn gateway() -> Result<Ipv4Addr, LinkError> {
+    let table = File::open("/proc/thread-self/net/route").map_err(LinkError::RouteTable)?;
     let routes = BufReader::new(table).lines().map_while(Result::ok).filter_map(|line| default_route(&line));
     let best = routes.min_by_key(|(metric, _)| *metric);
-    best.map(|(_, router)| router).ok_or_else(|| "this machine has no default route".to_owned())
+    best.map(|(_, router)| router).ok_or(LinkError::NoDefaultRoute)
 }
 
 /// The router of the default route of IPv6 over that interface.
@@ -130,9 +129,8 @@ fn default_route(line: &str) -> Option<(u32, Ipv4Addr)> {
     whole.then(|| (metric, Ipv4Addr::from(router.to_ne_bytes())))
 }
 
-fn wrong_family(host: &str, v6: bool) -> String {
-    let (is, word) = if v6 { ("IPv6", "ucast") } else { ("IPv4", "ucast6") };
-    format!("{host} has no {is} address; for the other family write `{word}`")
+fn wrong_family(host: &str, v6: bool) -> LinkError {
+    if v6 { LinkError::NoIpv6(host.to_owned()) } else { LinkError::NoIpv4(host.to_owned()) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The way from a node to its witness machine. It is no medium: other nodes are not heard on it, and it belongs to no interface.
 //! Not here: what the answers mean (core), the other end (witness/).
 
+use super::LinkError;
 use super::background::{Background, Bell};
 use super::resolve::{Fallback, look_up};
 use std::net::IpAddr;
@@ -47,7 +48,7 @@ impl Place {
     ///
     /// # Errors
     /// A sentence.
-    pub fn open(&self, fallback: &Fallback) -> Result<Caller, String> {
+    pub fn open(&self, fallback: &Fallback) -> Result<Caller, LinkError> {
         let found =
             look_up(&self.host, false, fallback).or_else(|why| look_up(&self.host, true, fallback).map_err(|_| why));
         let opened = match (found, &self.device) {
@@ -55,7 +56,7 @@ impl Place {
             (Err(_), Some(device)) => Caller::to_all(device, self.port, &self.services),
             (Err(why), None) => return Err(why),
         };
-        opened.map_err(|error| error.to_string())
+        opened.map_err(LinkError::Io)
     }
 
     /// The answers that have come.

@@ -2,7 +2,7 @@
 //! good one here. Only root may read the copy of authkeys, and that of an ha.cf with fence lines.
 //! Not here: whether a file is good (systole-config), by which a daemon starts (files.rs).
 
-use super::{Directory, Found, Store, Writer};
+use super::{Directory, Found, SaveError, Store, Writer};
 use std::path::{Path, PathBuf};
 use systole_config::{SourceFile, Sources, fence, plain_text};
 
@@ -19,7 +19,7 @@ pub fn directory(state_dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// A sentence; the node runs without that.
-pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), String> {
+pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), SaveError> {
     // Last, so that it never stands beside files of another machine.
     let machine = machine().unwrap_or_default();
     let all = [("ha.cf", &files.ha_cf), ("haresources", &files.haresources), (AUTHKEYS, &files.authkeys)];
@@ -31,11 +31,11 @@ pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), String> {
 ///
 /// # Errors
 /// As [`keep`].
-pub fn keep_keys(state_dir: &Path, file: &SourceFile) -> Result<(), String> {
+pub fn keep_keys(state_dir: &Path, file: &SourceFile) -> Result<(), SaveError> {
     put(state_dir, AUTHKEYS, &file.text)
 }
 
-fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
+fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
     let directory = directory(state_dir);
     let secret = name == AUTHKEYS || fence::has_lines(&plain_text(text).unwrap_or_default());
     let place = if secret { Directory::of_secrets(&directory) } else { Directory::new(&directory) };
@@ -43,8 +43,7 @@ fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
     if matches!(store.read(name), Found::Bytes(kept) if kept == *text) {
         return Ok(());
     }
-    let why = |error| format!("the accepted {name} cannot be kept in {}: {error}", directory.display());
-    store.replace(name, text).map_err(why)
+    store.replace(name, text).map_err(|error| SaveError::Configuration(directory.join(name), error))
 }
 
 /// The text of one of them; nothing where it was not kept, or another machine did that.
@@ -95,7 +94,12 @@ mod tests {
         keep(root.path(), &files("keepalive 1\n")).unwrap();
         assert_eq!(facts("haresources").modified().unwrap(), written);
         fs::write(root.path().join("file"), "").unwrap();
-        assert!(keep(&root.path().join("file"), &files("")).unwrap_err().contains("cannot be kept in"));
+        assert!(
+            keep(&root.path().join("file"), &files(""))
+                .unwrap_err()
+                .to_string()
+                .contains("Cannot save the last valid configuration")
+        );
     }
 
     #[test]

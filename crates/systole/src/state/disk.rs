@@ -77,12 +77,12 @@ impl Disk for Directory {
         let flags = i32::try_from(OFlags::NONBLOCK.bits()).unwrap_or(0);
         let file = OpenOptions::new().read(true).custom_flags(flags).open(self.path.join(name))?;
         if !file.metadata()?.is_file() {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it is no plain file"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "not a regular file"));
         }
         let mut bytes = Vec::new();
         file.take(LENGTH_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > LENGTH_MAX {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "it is far too long"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "file too large"));
         }
         Ok(bytes)
     }

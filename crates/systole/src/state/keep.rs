@@ -3,7 +3,7 @@
 
 use super::forms::{self, Life};
 use super::load::look;
-use super::{Disk, GENERATION, LIFE, PEERS, Store, UUID, peers, peers::Peers};
+use super::{Disk, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, peers::Peers};
 use std::io;
 use systole_core::{Generation, NodeName, Uuid};
 
@@ -22,14 +22,12 @@ pub struct Kept {
 ///
 /// # Errors
 /// One sentence a person can read about the first file that could not be written; the others are tried all the same.
-pub fn keep<D: Disk>(store: &Store<D>, kept: &Kept, nodes: &[NodeName]) -> Result<Vec<&'static str>, String> {
+pub fn keep<D: Disk>(store: &Store<D>, kept: &Kept, nodes: &[NodeName]) -> Result<Vec<&'static str>, SaveError> {
     let mut written = Vec::new();
     let generation = keep_generation(store, kept.generation, &mut written)
-        .map_err(|error| format!("Generation {} could not be kept: {error}", kept.generation.0));
-    let life = keep_life(store, kept, &mut written)
-        .map_err(|error| format!("The identity of this node could not be kept: {error}"));
-    let peers = keep_peers(store, &kept.peers, nodes, &mut written)
-        .map_err(|error| format!("The peers' numbers could not be kept: {error}"));
+        .map_err(|error| SaveError::Generation(kept.generation.0, error));
+    let life = keep_life(store, kept, &mut written).map_err(SaveError::Identity);
+    let peers = keep_peers(store, &kept.peers, nodes, &mut written).map_err(SaveError::Peers);
     generation.and(life).and(peers).map(|()| written)
 }
 

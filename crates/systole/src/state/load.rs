@@ -2,7 +2,7 @@
 //! Nothing on a disk keeps a node from starting. Not here: how a file is replaced (`Store`).
 
 use super::forms::{self, Life};
-use super::{Disk, Found, GENERATION, LIFE, PEERS, Store, UUID, peers, rights, rule};
+use super::{Disk, Found, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, rights, rule};
 use std::path::Path;
 use systole_core::{Agreed, Generation, Identity, Uuid};
 
@@ -22,7 +22,7 @@ pub(super) fn look<D: Disk, T>(store: &Store<D>, name: &str, parse: fn(&[u8]) ->
         Found::Unreadable(error) => Look { value: None, damage: Some(error.to_string()) },
         Found::Bytes(bytes) => {
             let value = parse(&bytes);
-            let damage = value.is_none().then(|| format!("its {} bytes are not what was written", bytes.len()));
+            let damage = value.is_none().then(|| format!("{} bytes of invalid content", bytes.len()));
             Look { value, damage }
         }
     }
@@ -37,8 +37,8 @@ pub fn load<D: Disk>(
     store: &Store<D>,
     place: &Path,
     now_s: u64,
-    fresh: impl FnOnce() -> Result<Uuid, String>,
-) -> Result<(Identity, Vec<String>), String> {
+    fresh: impl FnOnce() -> std::io::Result<Uuid>,
+) -> std::io::Result<(Identity, Vec<String>)> {
     let mut warnings = Warnings { place, said: Vec::new() };
     let life = look(store, LIFE, forms::life);
     let number = look(store, GENERATION, forms::generation);
@@ -56,17 +56,17 @@ pub fn load<D: Disk>(
         known: found.iter().map(|(node, heard)| (node.clone(), heard.life, heard.number)).collect(),
         unstopped: found.iter().map(|(node, heard)| (node.clone(), heard.unstopped.clone())).collect(),
     };
-    let went_on = format!("the generation goes on at {}", identity.generation.0);
+    let went_on = format!("continuing with generation {}", identity.generation.0);
     if number.value.is_none() && number.damage.is_none() && life.value.is_some() {
         warnings.said.push(format!("{} is missing; {went_on}", place.join(GENERATION).display()));
     }
     for (name, damage) in [(GENERATION, number.damage), (LIFE, life.damage)] {
         warnings.damaged(store, name, damage, &went_on);
     }
-    warnings.damaged(store, rule::RULE, agreed.damage, "until the other nodes are heard, this one needs a third voice");
-    warnings.damaged(store, rights::RIGHTS, records.damage, "the copies of this node count as outdated");
+    warnings.damaged(store, rule::RULE, agreed.damage, "this node requires quorum until it reaches its peers");
+    warnings.damaged(store, rights::RIGHTS, records.damage, "the replicas on this node are treated as stale");
     let broken = damage.is_some();
-    warnings.damaged(store, PEERS, damage, "until the peers are heard, recordings of those that it named may be taken");
+    warnings.damaged(store, PEERS, damage, "replayed heartbeats may be accepted until the peers are reached");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {
         warnings.unwritten(&error);
     }
@@ -87,13 +87,13 @@ fn known_uuid<D: Disk>(store: &Store<D>, life: Option<&Life>, warnings: &mut War
     let found = look(store, UUID, forms::uuid);
     let damage = match (found.value, copy) {
         (Some(uuid), Some(copy)) if uuid != copy && differing_bits(uuid, copy) <= DAMAGED_BITS_MAX => {
-            Some(format!("it differs from its copy in {LIFE} by a few bits"))
+            Some(format!("it differs by a few bits from its backup in the file `{LIFE}`"))
         }
         (Some(uuid), _) => return Some(uuid),
         (None, _) => found.damage,
     };
     damage.as_ref()?;
-    let instead = if copy.is_some() { "the identity is taken from life" } else { "this node has a new identity" };
+    let instead = if copy.is_some() { "the UUID was restored from its backup" } else { "this node has a new UUID" };
     warnings.damaged(store, UUID, damage, instead);
     copy
 }
@@ -103,8 +103,8 @@ fn differing_bits(one: Uuid, other: Uuid) -> u32 {
 }
 
 /// Identity first: `life` is on disk only where `hb_uuid` was.
-fn write<D: Disk>(store: &Store<D>, identity: &Identity, peers: Option<String>) -> Result<(), String> {
-    let named = |name: &'static str| move |error: std::io::Error| format!("{name}: {error}");
+fn write<D: Disk>(store: &Store<D>, identity: &Identity, peers: Option<String>) -> Result<(), SaveError> {
+    let named = |name: &'static str| move |error: std::io::Error| SaveError::File(name, error);
     let life = Life { uuid: identity.uuid, generation: identity.generation };
     let number =
         store.replace(GENERATION, forms::generation_text(life.generation).as_bytes()).map_err(named(GENERATION));
@@ -127,20 +127,21 @@ impl Warnings<'_> {
     fn damaged<D: Disk>(&mut self, store: &Store<D>, name: &str, damage: Option<String>, instead: &str) {
         let Some(damage) = damage else { return };
         let aside = match store.set_aside(name) {
-            Ok(aside) => format!("kept as {aside}"),
-            Err(error) => format!("could not be kept as {name}.damaged ({error})"),
+            Ok(aside) => format!("was saved as {aside}"),
+            Err(error) => format!("could not be saved as {name}.damaged ({error})"),
         };
         self.said.push(format!(
-            "{} is damaged ({damage}); {aside}, and written anew: {instead}. Look at this machine's disk if it happens \
-             again (dmesg, smartctl)",
+            "{} is damaged ({damage}) and {aside}. It will be rewritten; {instead}. If this happens again, \
+             check the disk (dmesg, smartctl)",
             self.place.join(name).display()
         ));
     }
 
-    fn unwritten(&mut self, error: &str) {
+    fn unwritten(&mut self, error: &SaveError) {
         self.said.push(format!(
-            "cannot write to {}: {error}; the node runs and goes on trying. Free or mend it: until then a restart \
-             may give another identity, or a generation that the peer refuses at first",
+            "cannot write to {}: {error}; the node keeps running and will retry. Free disk space or repair the \
+             directory. Until then, a restart may change this node's UUID or make the peer reject its first \
+             heartbeats",
             self.place.display()
         ));
     }

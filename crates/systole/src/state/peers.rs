@@ -60,7 +60,7 @@ fn parse(bytes: &[u8]) -> (Peers, Option<String>) {
     let all = bad.len();
     bad.truncate(10);
     let dots = if all > bad.len() { ", ..." } else { "" };
-    let damage = (all > 0).then(|| format!("line {}{dots} not understood", bad.join(", ")));
+    let damage = (all > 0).then(|| format!("cannot parse line {}{dots}", bad.join(", ")));
     (peers, damage)
 }
 

@@ -60,7 +60,7 @@ fn start(disk: &Model) -> (Identity, Vec<String>) {
 
 fn run(disk: &Model, generation: u64, number: u64) -> Result<Vec<&'static str>, String> {
     let kept = Kept { uuid: OLD, generation: Generation(generation), peers: heard(number) };
-    keep(&Store::new(disk, Writer::Hands), &kept, &nodes())
+    keep(&Store::new(disk, Writer::Hands), &kept, &nodes()).map_err(|error| error.to_string())
 }
 
 fn known(peers: &Peers) -> Vec<(NodeName, Generation, Sequence)> {
@@ -188,7 +188,7 @@ fn power_may_go_while_a_damaged_file_is_mended() {
             },
         );
     }
-    println!("mending: {count:?}");
+    println!("repairs: {count:?}");
     assert!(count.points > 80, "{count:?}");
 }
 

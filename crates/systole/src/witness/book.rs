@@ -44,7 +44,8 @@ impl BookFile {
         match written {
             Ok(()) => witness.book = Some(book),
             Err(error) if self.complaints.admit(Instant::now(), COMPLAINTS) => eprintln!(
-                "systoled: cannot write {} in the state directory ({error}): no copy of {} gets the right to go on alone from here",
+                "systoled: cannot write {} in the state directory ({error}), so this witness cannot allow {} to \
+                 run without its replica",
                 self.name, message.from
             ),
             Err(_) => {}

@@ -34,6 +34,17 @@ pub struct Pairs {
     complaints: Window,
 }
 
+/// Why the witness cannot serve a cluster.
+#[derive(Debug, thiserror::Error)]
+enum PairError {
+    #[error("{0}")]
+    Configuration(String),
+    #[error(transparent)]
+    Keys(#[from] systole_wire::KeysError),
+    #[error("this cluster's heartbeats cannot be distinguished from those of {0}: give it its own key")]
+    SharedKey(PathBuf),
+}
+
 struct Pair {
     duty: Duty,
     session: Session,
@@ -56,24 +67,22 @@ impl Pairs {
                 continue;
             };
             let first = |found: Vec<systole_config::Diagnostic>| found.into_iter().next().map(|first| first.message);
-            let taken =
-                read.map_err(|found| first(found).unwrap_or_default()).and_then(|duty| self.take(&directory, duty));
+            let taken = read
+                .map_err(|found| PairError::Configuration(first(found).unwrap_or_default()))
+                .and_then(|duty| self.take(&directory, duty));
             if let Err(why) = taken {
-                eprintln!("systoled: {}: {why}; more with: systole check", directory.display());
-                self.troubles.insert(directory, why);
+                eprintln!("systoled: {}: {why}; for details, run: systole check", directory.display());
+                self.troubles.insert(directory, why.to_string());
             }
         }
     }
 
-    fn take(&mut self, directory: &Rc<Path>, duty: Duty) -> Result<(), String> {
+    fn take(&mut self, directory: &Rc<Path>, duty: Duty) -> Result<(), PairError> {
         let keys = wire_keys(&duty.authkeys)?;
         if let Some((twin, _)) =
             self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.is_twin_of(&duty))
         {
-            return Err(format!(
-                "its frames cannot be told from those of {}: give it a key of its own",
-                twin.display()
-            ));
+            return Err(PairError::SharedKey(twin.to_path_buf()));
         }
         match self.pairs.get_mut(directory) {
             // Its vote stays.
@@ -128,7 +137,8 @@ impl Pairs {
         self.rests_until = Some(Instant::now() + begun.elapsed() * REST);
         if !authentic && self.complaints.admit(begun, COMPLAINTS) {
             eprintln!(
-                "systoled: frames from {} belong to no pair here: copy its ha.cf and authkeys",
+                "systoled: heartbeats from {} match no cluster configured on this witness: copy that cluster's \
+                 ha.cf and authkeys here",
                 from.ip().to_canonical()
             );
         }
@@ -169,9 +179,11 @@ impl Pair {
         let answer = self.witness.hear(Moment(monotonic_ns()), message)?;
         match (before, self.witness.out()) {
             (before, Some(out)) if before.as_ref() != Some(out) => {
-                eprintln!("systoled: {out} is counted out, as {} asks", message.from)
+                eprintln!("systoled: voted to exclude {out} from the quorum at the request of {}", message.from)
             }
-            (Some(before), None) => eprintln!("systoled: {before} counts again, as {} hears it", message.from),
+            (Some(before), None) => {
+                eprintln!("systoled: {before} rejoined the quorum, because {} can reach it again", message.from)
+            }
             _ => {}
         }
         let stamp = Stamp { sent_at_s: (wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };

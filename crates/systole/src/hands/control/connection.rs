@@ -21,6 +21,13 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 /// A client that says nothing, or does not take its answer, for this long is dropped.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+#[derive(Debug, thiserror::Error)]
+#[error("unknown node {node}; the nodes are {known}")]
+struct UnknownNodeError {
+    node: systole_core::NodeName,
+    known: String,
+}
+
 /// What every connection needs.
 #[derive(Debug, Clone)]
 pub struct Desk {
@@ -60,14 +67,13 @@ impl Desk {
     ///
     /// # Errors
     /// There is no such node.
-    fn meant(&self, mut ask: Ask) -> Result<Ask, String> {
+    fn meant(&self, mut ask: Ask) -> Result<Ask, UnknownNodeError> {
         if let Ask::Move { node, .. } = &mut ask
             && !self.beside.nodes.is_empty()
         {
             let all: Vec<&str> = self.beside.nodes.iter().map(|node| node.as_str()).collect();
             let known = systole_config::find_node(&self.beside.nodes, node.as_str());
-            *node =
-                known.cloned().ok_or_else(|| format!("no node is called {node}; the nodes are {}", all.join(", ")))?;
+            *node = known.cloned().ok_or_else(|| UnknownNodeError { node: node.clone(), known: all.join(", ") })?;
         }
         let groups = match &mut ask {
             Ask::Move { group, .. } | Ask::Outdate { group } | Ask::Cleanup { group: Some(group) } => {
@@ -103,7 +109,7 @@ pub async fn serve(stream: UnixStream, desk: Desk) -> io::Result<()> {
             Ok(Some(line)) => line,
             Ok(None) => return Ok(()),
             Err(error) => {
-                let why = format!("a request is one line of at most {REQUEST_MAX} bytes: {error}");
+                let why = format!("a request must be one line of at most {REQUEST_MAX} bytes: {error}");
                 return write(&mut writing, &Told::alone(refused(why)), &desk).await;
             }
         };
@@ -125,7 +131,8 @@ fn may_act(peer: &UCred) -> bool {
 async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWriteHalf) -> Option<Told> {
     let done = |said: &str| Told::alone(Reply { age_ms: 0, answer: Answer::Done { said: said.into() } });
     let refuse = |why| Told::alone(refused(why));
-    let be_root = |to| refuse(format!("user {} may read the status; {to}, be root (sudo)", peer.uid()));
+    let be_root =
+        |to| refuse(format!("user {} has read-only access; {to}, run the command as root (sudo)", peer.uid()));
     let beside = &desk.beside;
     Some(match question.wanted {
         Wanted::Ask(Ask::Status) => desk.told(reply(Ask::Status, peer, desk, client).await?, question.level),
@@ -145,20 +152,20 @@ async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWri
         }
         Wanted::Want(Want::Probes) => Told { probes: Some(beside.readiness.as_ref()?.probed()), ..done("told") },
         // Lines of haresources may hold secrets.
-        Wanted::Compare(_) if !may_act(peer) => be_root("to compare the files"),
-        _ if !may_act(peer) => be_root("to act"),
+        Wanted::Compare(_) if !may_act(peer) => be_root("to compare configurations"),
+        _ if !may_act(peer) => be_root("to make changes"),
         Wanted::Compare(_) => Told { compared: Some(beside.comparing.as_ref()?.ask_all().await), ..done("compared") },
         Wanted::Want(Want::Notices) => Told { notified: Some(beside.ways.as_ref()?.test().await), ..done("tried") },
         Wanted::Want(Want::Keys) => {
             match (beside.proves.as_ref()?.read_anew().await, beside.page.as_ref()?.settle().await) {
                 (Ok(said), Ok(_)) => done(&said),
-                (Ok(said), Err(why)) => done(&format!("{said}; the page for browsers is not served: {why}")),
-                (Err(why), _) => refuse(why),
+                (Ok(said), Err(why)) => done(&format!("{said}; cannot serve the status page: {why}")),
+                (Err(why), _) => refuse(why.to_string()),
             }
         }
         Wanted::Ask(ask) => match desk.meant(ask) {
             Ok(ask) => Told::alone(reply(ask, peer, desk, client).await?),
-            Err(why) => refuse(why),
+            Err(why) => refuse(why.to_string()),
         },
     })
 }
@@ -185,7 +192,7 @@ async fn status_within(answer: oneshot::Receiver<Answer>, desk: &Desk) -> Reply 
             }
             // Not age 0: the client can tell this silence from a refusal that heart gave.
             None => {
-                let why = "heart, the part of systoled that decides, does not answer; see its log".into();
+                let why = "the main process of systoled does not answer; see its log".into();
                 Reply { age_ms: ms(STATUS_WITHIN), ..refused(why) }
             }
         },
@@ -197,7 +204,7 @@ async fn done(mut answer: oneshot::Receiver<Answer>, client: &OwnedWriteHalf) ->
     loop {
         match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
             Ok(Ok(answer)) => return Some(Reply { age_ms: 0, answer }),
-            Ok(Err(_)) => return Some(refused("systoled ended before it was done".into())),
+            Ok(Err(_)) => return Some(refused("systoled exited before the request was completed".into())),
             // A client may close its writing side and still read; only one that closed both is gone.
             Err(_) if client.ready(tokio::io::Interest::WRITABLE).await.is_ok_and(|r| r.is_write_closed()) => {
                 return None;

@@ -185,12 +185,12 @@ async fn a_stale_socket_is_replaced_a_living_one_and_other_files_are_not() {
     assert!(path.exists(), "a dead daemon leaves its socket");
     let alive = socket::bind(&path, "no-such-group").await.unwrap();
     let error = socket::bind(&path, "no-such-group").await.unwrap_err().to_string();
-    assert!(error.contains("another daemon answers there"), "{error}");
+    assert!(error.contains("another daemon is listening"), "{error}");
     drop(alive);
     std::fs::remove_file(&path).unwrap();
     std::fs::write(&path, "precious").unwrap();
     let error = socket::bind(&path, "no-such-group").await.unwrap_err().to_string();
-    assert!(error.contains("no socket"), "{error}");
+    assert!(error.contains("not a socket"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left behind");
 }

@@ -6,7 +6,7 @@ use crate::bridge::Level;
 use crate::hands::agent::process::Turn;
 use crate::hands::task::Locked;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKey, FindingKind};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ const FAILURES: u32 = 5;
 pub(super) struct Course {
     pub(super) group: GroupId,
     pub(super) key: String,
+    /// The display name of the group.
+    pub(super) label: String,
     /// Each with whether it is the writer.
     pub(super) scripts: Vec<(Verbs, bool)>,
     pub(super) steer: Steer,
@@ -150,7 +152,7 @@ impl Course {
             }
             // The finding is local. As the first note, this also reaches the primary, whose data lack those writes.
             if let Some(place) = answer.aside.last().filter(|_| script.reports) {
-                let text = format!("writes that the database lacks were set aside in {place}");
+                let text = format!("writes that the primary lacks were set aside in {place}");
                 progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
             }
             progress.facts.details.append(&mut answer.facts.details);
@@ -183,19 +185,18 @@ impl Course {
             self.send(progress, fit, facts);
         };
         answer.aside.into_iter().for_each(|place| self.set_aside(script, place));
-        result.inspect(|()| self.note(Level::Info, format!("{} follows the other node.", script.word)))
+        result.inspect(|()| self.note(Level::Info, format!("{} is replicating from the peer.", script.word)))
     }
 
-    fn about(&self) -> String {
-        format!("the copy of {}", self.key)
+    fn about(&self) -> FindingKey {
+        FindingKind::Replica.of(&self.key)
     }
 
     fn failed(&self, why: &str, failures: u32) {
         if failures < FAILURES {
-            return self
-                .note(if failures == 1 { Level::Warn } else { Level::Debug }, format!("{why}; it is tried again"));
+            return self.note(if failures == 1 { Level::Warn } else { Level::Debug }, format!("{why}; retrying"));
         }
-        let finding = Finding::new(self.about(), format!("{why}; it is tried again"));
+        let finding = Finding::new(self.about(), format!("replication of {} is failing: {why}; retrying", self.label));
         self.report(Report::Found(Finding { group: Some(self.key.clone()), ..finding }));
     }
 
@@ -218,14 +219,15 @@ impl Course {
     }
 
     fn report_aside(&self, word: &str) {
-        let about = format!("what was set aside of {word}");
+        let about = FindingKind::DivergedData.of(word);
         let all = self.aside.lock();
         let places: Vec<&str> = all.iter().filter(|(of, _)| of == word).map(|(_, place)| place.as_str()).collect();
         if places.is_empty() {
             return self.report(Report::Mended(about));
         }
         let text = format!(
-            "{word} had writes here that the other node lacks: they are in {}; save what you need, then remove it",
+            "{word} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
+             need, then delete that",
             places.join(" and ")
         );
         self.report(Report::Found(Finding::new(about, text)));

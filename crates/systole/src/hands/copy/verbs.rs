@@ -25,7 +25,7 @@ pub(super) enum VerbError {
     Exit { verb: &'static str, status: ExitStatus, said: String },
     #[error("{verb} failed: {error}")]
     Call { verb: &'static str, error: CallError },
-    #[error("fit says `{0}`, not complete, behind BYTES or unknown")]
+    #[error("`fit` printed `{0}`; expected `complete`, `behind BYTES` or `unknown`")]
     Unclear(String),
 }
 

@@ -7,7 +7,7 @@ use systole_core::{Moment, Silent};
 const GROUP: GroupId = GroupId(7);
 
 fn tell(decisions: &Arc<Decisions>, change: GroupChange, why: &str) {
-    decisions.told(5, &Event::Group { group: GROUP, key: "web".into(), change, why: why.into() });
+    decisions.told(5, &Event::Group { group: GROUP, key: "web".into(), change, why: why.into(), cause: None });
 }
 
 fn open() -> (tempfile::TempDir, Arc<Decisions>) {

@@ -1,10 +1,10 @@
 //! An agent of fence-agents: `name=value` lines on its standard input, the answer in its exit code.
 //! Not here: running it (program.rs).
 
+use super::FenceError;
 use super::program::run;
 use super::secrets::Secrets;
 use super::switch::{ON_AGAIN, Power};
-use crate::hands::agent::process::exit_words;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use systole_config::fence::{Value, is_secret};
@@ -17,7 +17,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, String> {
+    pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, FenceError> {
         // To the agent for Proxmox, `nodename` is the hypervisor and not the machine to switch off.
         let mut lines = if program.ends_with("fence_pve") { String::new() } else { format!("nodename={node}\n") };
         let mut secrets = Secrets::default();
@@ -37,7 +37,7 @@ impl Agent {
     }
 
     /// `status` and not `monitor`, which does not look at the plug of this node.
-    pub async fn look(&self) -> Result<Power, String> {
+    pub async fn look(&self) -> Result<Power, FenceError> {
         let (status, output) = self.call("status").await?;
         // A shell or Python that stumbles ends with 2, too, and says something else.
         let is_off = output.trim().is_empty() || output.to_ascii_lowercase().contains("status: off");
@@ -49,38 +49,40 @@ impl Agent {
     }
 
     /// Agents verify by themselves, but some say yes to anything.
-    pub async fn off(&self) -> Result<(), String> {
+    pub async fn off(&self) -> Result<(), FenceError> {
         self.switch("off").await?;
         self.look().await?.is_off()
     }
 
     /// An agent without `reboot` cuts the node from its disk or its network. The node still runs, and must stay cut off.
-    pub async fn on(&self) -> Result<&'static str, String> {
+    pub async fn on(&self) -> Result<&'static str, FenceError> {
         if !self.call("metadata").await?.1.replace('\'', "\"").contains("name=\"reboot\"") {
-            return Ok("stays cut off until somebody has restarted it and lets it in: the agent knows no `reboot`");
+            return Ok(
+                "stays isolated, because the fence agent has no `reboot` action; reboot and unfence it manually",
+            );
         }
         self.switch("on").await?;
         Ok(if self.program.ends_with("fence_sbd") {
-            "stays off: sbd has cleared its slot, and cannot switch it on"
+            "stays off: sbd has cleared its slot, but cannot power it on"
         } else {
             ON_AGAIN
         })
     }
 
-    async fn switch(&self, action: &str) -> Result<(), String> {
+    async fn switch(&self, action: &'static str) -> Result<(), FenceError> {
         let (status, output) = self.call(action).await?;
         if status.success() { Ok(()) } else { Err(self.failed(action, status, &output)) }
     }
 
-    async fn call(&self, action: &str) -> Result<(ExitStatus, String), String> {
+    async fn call(&self, action: &str) -> Result<(ExitStatus, String), FenceError> {
         run(&self.program, &[], &format!("{}action={action}\n", self.lines)).await
     }
 
-    fn failed(&self, action: &str, status: ExitStatus, output: &str) -> String {
+    fn failed(&self, action: &'static str, status: ExitStatus, output: &str) -> FenceError {
         // The exit code of an agent does not tell this cause from others.
         let distrusts =
             ["certificate verify failed", "SSL certificate problem"].iter().any(|text| output.contains(text));
         let hint = if distrusts { "; for a self-signed certificate, add ssl_insecure=1" } else { "" };
-        format!("`{action}` fails ({}{hint}){}", exit_words(status), self.secrets.said(output))
+        FenceError::Agent { action, status, hint, output: self.secrets.said(output) }
     }
 }

@@ -3,13 +3,11 @@
 
 use super::switch::{FOREIGN, Power, Switch};
 use crate::hands::work::Report;
-use crate::protocol::{Fencing, Finding};
+use crate::protocol::{Fencing, Finding, FindingKey, FindingKind};
 use crate::time::{ms, span};
 use systole_core::NodeName;
-use systole_core::readiness::{Check, SwitchTest};
+use systole_core::readiness::{Check, FencePoll, SwitchTest};
 use tokio::time::Instant;
-
-pub const LIES: &str = "it says that the node is off while its beats arrive: is it the right plug, and the right word?";
 
 #[derive(Debug)]
 pub struct Evidence {
@@ -76,7 +74,12 @@ impl Evidence {
 
     pub fn check(&self) -> Option<Check> {
         let Fencing { node, tested_ms, fails, .. } = self.told()?;
-        Some(Check::of_fence(self.about(), &node, &self.switch_test, fails.map_or(Ok(tested_ms), Err)))
+        let poll = match (fails, tested_ms) {
+            (Some(why), _) => FencePoll::Failed { why },
+            (None, Some(age_ms)) => FencePoll::Answered { age_ms },
+            (None, None) => FencePoll::Pending,
+        };
+        Some(Check::of_fence(self.about().identifier(), &node, &self.switch_test, poll))
     }
 
     /// The finding about this device, or its end.
@@ -84,7 +87,7 @@ impl Evidence {
         let (about, Fencing { node, device, .. }) = (self.about(), &self.known);
         let Some(why) = self.failure() else { return Report::Mended(about) };
         let stop = if why.ends_with('?') { "" } else { "." };
-        let text = format!("{about} ({device}) does not work: {why}{stop} Try it: systole fence test {node}");
+        let text = format!("the {about} ({device}) does not work: {why}{stop} Test it with: systole fence test {node}");
         Report::Found(Finding::new(about, text))
     }
 
@@ -97,7 +100,9 @@ impl Evidence {
         match poll {
             Poll::Answered(Power::Foreign) if !known => self.record_failure(FOREIGN.to_owned(), Instant::now()),
             Poll::Failed { why, begun } => self.record_failure(why, begun),
-            Poll::Lied => (self.lies, self.good, self.known.fails) = (true, None, Some(LIES.to_owned())),
+            Poll::Lied => {
+                (self.lies, self.good, self.known.fails) = (true, None, Some(super::FenceError::FalseOff.to_string()))
+            }
             // A node that is off proves nothing about a device that says so.
             Poll::Answered(Power::Off) if self.lies => {}
             Poll::Answered(power) => {
@@ -118,7 +123,7 @@ impl Evidence {
     /// Records that no good answer has come since that moment, while a request is still under way.
     pub fn record_overdue(&mut self, since: Instant) {
         self.failing_since = Some(since);
-        self.known.fails.get_or_insert_with(|| format!("it does not answer within {}", span(ms(since.elapsed()))));
+        self.known.fails.get_or_insert_with(|| format!("no response within {}", span(ms(since.elapsed()))));
     }
 
     pub fn answers(&self) -> bool {
@@ -134,15 +139,19 @@ impl Evidence {
     }
 
     fn failure(&self) -> Option<String> {
-        let refused =
-            || Some(format!("it answers, but did not switch when it was needed ({})", self.refusal.as_ref()?));
+        let refused = || {
+            Some(format!(
+                "the device responds, but failed to power the node off when needed ({})",
+                self.refusal.as_ref()?
+            ))
+        };
         self.known.fails.clone().or_else(|| self.switch_test.failure()).or_else(refused)
     }
 
-    fn about(&self) -> String {
+    fn about(&self) -> FindingKey {
         match self.known.number {
-            1 => format!("the fence of {}", self.known.node),
-            number => format!("fence {number} of {}", self.known.node),
+            1 => FindingKind::Fence.of(&self.known.node),
+            number => FindingKind::FallbackFence.of(format_args!("{number} of {}", self.known.node)),
         }
     }
 }

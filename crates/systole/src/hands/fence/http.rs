@@ -1,6 +1,7 @@
 //! The kind `http`: one request switches, another one reads the state. Only the state counts.
 //! Not here: running curl (curl.rs).
 
+use super::FenceError;
 use super::secrets::Secrets;
 use super::switch::{ON_AGAIN, Power};
 use crate::hands::curl::{Curl, option};
@@ -26,7 +27,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn new(http: &Http, deadline: Duration) -> Result<Server, String> {
+    pub fn new(http: &Http, deadline: Duration) -> Result<Server, FenceError> {
         let mut secrets = Secrets::default();
         let common = common(http, &mut secrets)?;
         let is = url("is", &http.is, &mut secrets)? + &common;
@@ -41,32 +42,32 @@ impl Server {
                 }
                 options += &option("data-raw", &body);
             }
-            Ok::<_, String>(options)
+            Ok::<_, FenceError>(options)
         };
         let (off, on) = (request("off", &http.off)?, http.on.as_ref().map(|on| request("on", on)).transpose()?);
         Ok(Server { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
     }
 
-    pub async fn look(&self) -> Result<Power, String> {
+    pub async fn look(&self) -> Result<Power, FenceError> {
         let answer = self.call("is", &self.is).await??;
         match (holds(&answer, &self.expect), self.expect_on.as_deref().map(|word| holds(&answer, word))) {
             (true, None | Some(false)) => Ok(Power::Off),
             (false, None | Some(true)) => Ok(Power::On),
-            (true, Some(true)) => Err("`is=` answers with the words of both `expect=` and `expect-on=`".to_owned()),
-            (false, Some(false)) => Err("`is=` answers with neither `expect=` nor `expect-on=`".to_owned()),
+            (true, Some(true)) => Err(FenceError::AmbiguousState),
+            (false, Some(false)) => Err(FenceError::UnknownState),
         }
     }
 
-    pub async fn off(&self) -> Result<(), String> {
+    pub async fn off(&self) -> Result<(), FenceError> {
         self.switch("off", &self.off, Power::Off).await
     }
 
-    pub async fn on(&self) -> Result<&'static str, String> {
-        let Some(on) = &self.on else { return Ok("stays off, as its line has no `on=`") };
+    pub async fn on(&self) -> Result<&'static str, FenceError> {
+        let Some(on) = &self.on else { return Ok("stays off, because its fence line has no `on=`") };
         self.switch("on", on, Power::On).await.map(|()| ON_AGAIN)
     }
 
-    async fn switch(&self, name: &str, request: &str, wanted: Power) -> Result<(), String> {
+    async fn switch(&self, name: &'static str, request: &str, wanted: Power) -> Result<(), FenceError> {
         // A little before the deadline, to say what was wrong.
         let (end, mut pause) = (Instant::now() + self.deadline.mul_f32(0.8), PAUSES[0]);
         // A cloud refuses to stop what is stopped.
@@ -74,8 +75,8 @@ impl Server {
         loop {
             let why = match self.look().await {
                 Ok(power) if power == wanted => return Ok(()),
-                Ok(Power::Off) => format!("`is=` still answers with {}", self.expect),
-                Ok(_) => format!("`{name}=` was taken, but `is=` does not answer with {}", self.expect),
+                Ok(Power::Off) => FenceError::NotPoweredOn { expect: self.expect.clone() },
+                Ok(_) => FenceError::NotPoweredOff { expect: self.expect.clone() },
                 Err(why) => why,
             };
             if refused.is_some() || Instant::now() + pause > end {
@@ -87,34 +88,33 @@ impl Server {
     }
 
     /// The outer error: no answer; the inner one: a refusal, whose text may repeat a secret. A redirect is not followed.
-    async fn call(&self, name: &str, options: &str) -> Result<Result<String, String>, String> {
+    async fn call(&self, name: &'static str, options: &str) -> Result<Result<String, FenceError>, FenceError> {
         let options = format!("{options}connect-timeout = 5\n");
         let response = Curl::new(std::env::vars_os()).request(&options, ANSWER).await.map_err(|error| {
-            let cure = match error.code {
-                Some(60) => "; name its certificate with cacert= or pin=",
-                Some(77) => "; the user nobody must be able to read the file of cacert=",
+            let hint = match error.code {
+                Some(60) => "; specify the device's certificate with cacert= or pin=",
+                Some(77) => "; the cacert= file must be readable by the user `nobody`",
                 _ => "",
             };
-            format!("`{name}=` gets no answer{}{cure}", self.secrets.said(&error.to_string()))
+            FenceError::NoResponse { option: name, output: self.secrets.said(&error.to_string()), hint }
         })?;
         Ok(match response.status {
             200..300 => Ok(response.body),
-            code @ (401 | 403) => Err(format!("`{name}=` answers {code}: check the password or token, and its rights")),
-            code => Err(format!("`{name}=` answers {code}")),
+            status @ (401 | 403) => Err(FenceError::Unauthorised { option: name, status }),
+            status => Err(FenceError::HttpStatus { option: name, status }),
         })
     }
 }
 
-fn url(name: &str, value: &Value, secrets: &mut Secrets) -> Result<String, String> {
+fn url(name: &'static str, value: &Value, secrets: &mut Secrets) -> Result<String, FenceError> {
     let url = secrets.read(value)?;
-    Hook::parse(&url)
-        .ok_or_else(|| format!("the file of `{name}=` must hold http://HOST/PATH or https://HOST/PATH"))?;
-    secrets.add(&url, "it");
+    Hook::parse(&url).ok_or(FenceError::InvalidUrl(name))?;
+    secrets.add(&url, "the URL");
     Ok(option("url", &url))
 }
 
 /// What all its requests have.
-fn common(http: &Http, secrets: &mut Secrets) -> Result<String, String> {
+fn common(http: &Http, secrets: &mut Secrets) -> Result<String, FenceError> {
     let mut options = match &http.trust {
         Trust::System => String::new(),
         Trust::Authority(path) => option("cacert", &path.to_string_lossy()),
@@ -124,7 +124,7 @@ fn common(http: &Http, secrets: &mut Secrets) -> Result<String, String> {
     };
     for header in &http.headers {
         let header = Some(secrets.read(header)?).filter(|header| is_header(header));
-        options += &option("header", &header.ok_or("the file of `header=` must hold NAME: VALUE")?);
+        options += &option("header", &header.ok_or(FenceError::InvalidHeader)?);
     }
     if let Some(token) = &http.token {
         options += &option("header", &format!("Authorization: Bearer {}", secrets.read(token)?));

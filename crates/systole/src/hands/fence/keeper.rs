@@ -1,10 +1,10 @@
 //! The devices of one node: tried in order when heart asks, switched on again afterwards, and tested while nobody asks.
 //! Not here: how one of them is called (switch.rs).
 
-use super::answer;
-use super::evidence::{Evidence, LIES, Poll};
+use super::evidence::{Evidence, Poll};
 use super::switch::{Power, REST, Switch};
 use super::switch_tests::SwitchTests;
+use super::{FenceError, answer};
 use crate::bridge::Level;
 use crate::hands::asks::Request;
 use crate::hands::task::{Locked, Task};
@@ -116,12 +116,12 @@ impl Keeper {
     }
 
     /// The first device that proves it is enough.
-    async fn is_off(&mut self, shoot: bool) -> Result<(), String> {
+    async fn is_off(&mut self, shoot: bool) -> Result<(), FenceError> {
         let (mut whys, begun) = (Vec::new(), Instant::now());
         for at in 0..self.devices.len() {
             // The devices before it may have taken a minute.
             if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
-                whys.push("it is heard again, so no other device is tried".to_owned());
+                whys.push("the node is sending heartbeats again, so no other device was tried".to_owned());
                 break;
             }
             let (switch, evidence) = &self.devices[at];
@@ -131,14 +131,14 @@ impl Keeper {
             let off = if spare {
                 continue;
             } else if let Some(why) = failed_test {
-                Err(why)
+                Err(FenceError::FailedTest(why))
             } else if lies && switch.look().await != Ok(Power::On) {
-                Err(LIES.to_owned())
+                Err(FenceError::FalseOff)
             } else if shoot {
                 self.shot.retain(|known| *known != at);
                 self.shot.push(at);
                 let off = switch.off().await;
-                evidence.lock().record_attempt(off.as_ref().err());
+                evidence.lock().record_attempt(off.as_ref().err().map(FenceError::to_string).as_ref());
                 self.report(evidence.lock().report());
                 off
             } else {
@@ -146,13 +146,20 @@ impl Keeper {
             };
             let Err(why) = off else {
                 if !whys.is_empty() && shoot {
-                    self.note(Level::Warn, format!("{switch} switched {} off, after {}", self.node, whys.join("; ")));
+                    self.note(
+                        Level::Warn,
+                        format!(
+                            "{switch} switched {} off after other fence devices failed: {}",
+                            self.node,
+                            whys.join("; ")
+                        ),
+                    );
                 }
                 return Ok(());
             };
             whys.push(format!("{switch}: {why}"));
         }
-        Err(whys.join("; "))
+        Err(FenceError::AllFailed(whys))
     }
 
     /// The last one first: a board has no power before its plug has.
@@ -162,7 +169,10 @@ impl Keeper {
             let (node, (switch, _)) = (&self.node, &self.devices[at]);
             match switch.on().await {
                 Ok(said) => self.note(Level::Notice, format!("{node} {said} ({switch})")),
-                Err(why) => self.note(Level::Error, format!("{node} may still be off, as {switch} fails: {why}")),
+                Err(why) => self.note(
+                    Level::Error,
+                    format!("{node} may still be off, because fence device {switch} failed to power it on: {why}"),
+                ),
             }
         }
     }
@@ -177,7 +187,7 @@ impl Keeper {
             polls.push(match power {
                 Ok(Power::Off) if self.lies(switch).await => Poll::Lied,
                 Ok(power) => Poll::Answered(power),
-                Err(why) => Poll::Failed { why, begun },
+                Err(why) => Poll::Failed { why: why.to_string(), begun },
             });
         }
         let known = polls.iter().any(|poll| *poll != Poll::Answered(Power::Foreign));
@@ -195,7 +205,7 @@ impl Keeper {
         switch: &Switch,
         evidence: &Locked<Evidence>,
         overdue: Duration,
-    ) -> Result<Power, String> {
+    ) -> Result<Power, FenceError> {
         let since = evidence.lock().failing_since.unwrap_or_else(Instant::now);
         let mut request = std::pin::pin!(switch.look());
         if let Ok(power) = timeout_at(since + overdue, &mut request).await {

@@ -1,6 +1,7 @@
 //! Runs an agent or `stonith` without a shell. Its secrets go through a pipe, because everybody can read a command line.
 //! Not here: deadlines (switch.rs); programs of resources, which get no input and may leave a daemon (agent/process.rs).
 
+use super::FenceError;
 use crate::hands::agent::capture::Capture;
 use crate::hands::agent::environment::PATH;
 use crate::hands::agent::trusted;
@@ -25,8 +26,10 @@ impl Drop for Family {
 }
 
 /// Its exit, and all that it printed. Dropping the future kills it and its descendants.
-pub async fn run(program: &Path, arguments: &[&str], input: &str) -> Result<(ExitStatus, String), String> {
-    attend(program, arguments, input).await.map_err(|error| format!("cannot run {}: {error}", program.display()))
+pub async fn run(program: &Path, arguments: &[&str], input: &str) -> Result<(ExitStatus, String), FenceError> {
+    attend(program, arguments, input)
+        .await
+        .map_err(|error| FenceError::Spawn { program: program.to_owned(), reason: error.to_string() })
 }
 
 async fn attend(program: &Path, arguments: &[&str], input: &str) -> io::Result<(ExitStatus, String)> {

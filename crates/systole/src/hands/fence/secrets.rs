@@ -1,7 +1,9 @@
 //! Reads the values of a device when it is used, and takes the secret ones out of what programs say.
 //! Not here: how they get to a program (through a pipe: program.rs, curl.rs).
 
+use super::FenceError;
 use crate::hands::agent::capture::Capture;
+use crate::text::clean;
 use rustix::fs::OFlags;
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
@@ -10,6 +12,8 @@ use systole_config::fence::Value;
 use systole_config::plain_text;
 
 const FILE_MAX: u64 = 16 * 1024;
+/// The most bytes of a program's output that an error quotes.
+pub const OUTPUT_MAX: usize = 350;
 
 /// Each with what is shown in its place. It has no `Debug`, on purpose.
 #[derive(Default)]
@@ -17,7 +21,7 @@ pub struct Secrets(Vec<(String, String)>);
 
 impl Secrets {
     /// The value as one line. What comes from a file is a secret.
-    pub fn read(&mut self, value: &Value) -> Result<String, String> {
+    pub fn read(&mut self, value: &Value) -> Result<String, FenceError> {
         let path = match value {
             Value::Text(text) => return Ok(text.clone()),
             Value::File(path) => path,
@@ -28,8 +32,8 @@ impl Secrets {
                 self.add(line, "***");
                 Ok(line.to_owned())
             }
-            [] => Err(format!("{} is empty", path.display())),
-            _ => Err(format!("{} must hold one line of text: the value alone", path.display())),
+            [] => Err(FenceError::EmptyFile(path.clone())),
+            _ => Err(FenceError::NotOneLine(path.clone())),
         }
     }
 
@@ -46,23 +50,23 @@ impl Secrets {
         let mut capture = Capture::default();
         let hide = |text: String, (secret, shown): &(String, String)| text.replace(secret, shown);
         capture.push(self.0.iter().fold(output.to_owned(), hide).as_bytes());
-        capture.said()
+        clean(&capture.said(), OUTPUT_MAX)
     }
 }
 
 /// In whatever way it was saved.
-pub fn text_of(path: &Path) -> Result<String, String> {
+pub fn text_of(path: &Path) -> Result<String, FenceError> {
     let mut bytes = Vec::new();
     // A named pipe in its place must not hold a thread.
     let file = std::fs::File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path);
     file.and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-    let text = plain_text(&bytes).filter(|_| bytes.len() as u64 <= FILE_MAX);
-    let text = text.ok_or_else(|| format!("{} is not a short text", path.display()))?;
+        .map_err(|error| FenceError::UnreadableFile { path: path.to_owned(), reason: error.to_string() })?;
+    let text = if bytes.len() as u64 <= FILE_MAX { plain_text(&bytes) } else { None };
+    let text = text.ok_or_else(|| FenceError::NotText(path.to_owned()))?;
     // The encoding that the device expects cannot be guessed, and a wrong password may lock its account.
     let is_comment = |line: &str| line.starts_with('#') && text.trim().contains('\n');
     if text.lines().any(|line| !is_comment(line) && line.contains(char::REPLACEMENT_CHARACTER)) {
-        return Err(format!("{} is not valid UTF-8: save it as UTF-8", path.display()));
+        return Err(FenceError::NotUtf8(path.to_owned()));
     }
     Ok(text)
 }
@@ -73,6 +77,6 @@ fn a_password_in_latin_1_is_refused_instead_of_altered() -> std::io::Result<()> 
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, b"#p\xe4ss\n")?;
     let read = Secrets::default().read(&Value::File(file.path().into()));
-    assert!(read.is_err_and(|why| why.ends_with("save it as UTF-8")));
+    assert_eq!(read, Err(FenceError::NotUtf8(file.path().into())));
     Ok(())
 }

@@ -1,11 +1,10 @@
 //! One device of any kind: ask it, switch off, switch on. Each has a deadline, and no error shows a secret.
 //! Not here: the kinds (http.rs, agent.rs, stonith.rs), several devices (keeper.rs).
 
+use super::FenceError;
 use super::agent::Agent;
 use super::http::Server;
 use super::stonith::Plugin;
-use crate::text::clean;
-use crate::time::{ms, span};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -16,7 +15,7 @@ use systole_core::NodeName;
 
 /// Between off and on. A power supply bridges a shorter gap, and the machine would run on.
 pub const REST: Duration = Duration::from_secs(5);
-pub const FOREIGN: &str = "this node is not among its hosts";
+pub const FOREIGN: &str = "the node is not in the device's host list";
 /// What [`Switch::on`] says where it has switched.
 pub const ON_AGAIN: &str = "is switched on again";
 
@@ -32,12 +31,12 @@ pub enum Power {
 }
 
 impl Power {
-    pub(super) fn is_off(self) -> Result<(), String> {
+    pub(super) fn is_off(self) -> Result<(), FenceError> {
         match self {
             Power::Off => Ok(()),
-            Power::On => Err("it says that the node is on".to_owned()),
-            Power::Untold => Err("it cannot say whether a node is off".to_owned()),
-            Power::Foreign => Err(FOREIGN.to_owned()),
+            Power::On => Err(FenceError::StillOn),
+            Power::Untold => Err(FenceError::NoPowerState),
+            Power::Foreign => Err(FenceError::UnknownNode),
         }
     }
 }
@@ -84,7 +83,7 @@ impl Switch {
     ///
     /// # Errors
     /// A sentence for people, here as below.
-    pub async fn look(&self) -> Result<Power, String> {
+    pub async fn look(&self) -> Result<Power, FenceError> {
         self.within(async {
             match self.open().await? {
                 Opened::Http(server) => server.look().await,
@@ -97,7 +96,7 @@ impl Switch {
 
     /// # Errors
     /// The device has not said that the node is off. It may be off all the same.
-    pub async fn off(&self) -> Result<(), String> {
+    pub async fn off(&self) -> Result<(), FenceError> {
         self.within(async {
             match self.open().await? {
                 Opened::Http(server) => server.off().await,
@@ -112,35 +111,39 @@ impl Switch {
     ///
     /// # Errors
     /// It should be on, and the device does not say so.
-    pub async fn on(&self) -> Result<&'static str, String> {
+    pub async fn on(&self) -> Result<&'static str, FenceError> {
         self.within(async {
             match self.open().await? {
                 Opened::Http(server) => server.on().await,
                 Opened::Agent(agent) => agent.on().await,
-                Opened::Stonith(_) => Ok("starts again by itself after a reset"),
+                Opened::Stonith(_) => Ok("reboots by itself after the reset"),
             }
         })
         .await
     }
 
     /// Dropping the work kills what it has started.
-    async fn within<T>(&self, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-        let late = |_| format!("it is not done within {}", span(ms(self.device.deadline)));
-        tokio::time::timeout(self.device.deadline, work).await.map_err(late)?.map_err(|why| clean(&why, 400))
+    async fn within<T>(&self, work: impl Future<Output = Result<T, FenceError>>) -> Result<T, FenceError> {
+        let deadline = self.device.deadline;
+        tokio::time::timeout(deadline, work).await.map_err(|_| FenceError::Timeout(deadline))?
     }
 
     /// In a thread of its own, because the disk may not answer.
-    async fn open(&self) -> Result<Opened, String> {
+    async fn open(&self) -> Result<Opened, FenceError> {
         let Switch { node, device } = self.clone();
         let open = move || {
-            let program = device.places().into_iter().find(|place| place.exists()).ok_or_else(|| device.missing())?;
+            let program = device
+                .places()
+                .into_iter()
+                .find(|place| place.exists())
+                .ok_or_else(|| FenceError::MissingProgram(device.missing()))?;
             Ok(match &device.way {
                 Way::Http(http) => Opened::Http(Server::new(http, device.deadline)?),
                 Way::Agent { options, .. } => Opened::Agent(Agent::new(program, &node, options)?),
                 Way::Stonith { kind, parameters } => Opened::Stonith(Plugin::new(program, node, kind, parameters)?),
             })
         };
-        tokio::task::spawn_blocking(open).await.map_err(|error| error.to_string())?
+        tokio::task::spawn_blocking(open).await.map_err(|_| FenceError::Interrupted)?
     }
 }
 

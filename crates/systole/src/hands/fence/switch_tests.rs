@@ -5,7 +5,7 @@ use super::evidence::Evidence;
 use super::switch::Switch;
 use crate::hands::task::Locked;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::state::fences;
 use std::path::{Path, PathBuf};
 use systole_config::{Configuration, Fence};
@@ -69,7 +69,7 @@ impl SwitchTests {
                 }
             }
         }
-        let about = format!("the fence test of {}", self.node);
+        let about = FindingKind::FenceTest.of(&self.node);
         let _ = self.reports.send(match self.missing_test() {
             Some(text) => Report::Found(Finding::new(about, text)),
             None => Report::Mended(about),
@@ -94,13 +94,14 @@ impl SwitchTests {
         let (node, is_unproven) = (&self.node, |device: &Device| !device.evidence.lock().switch_test.is_passed());
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
             return Some(format!(
-                "the fences of {other} and {node} name the same plug, so one acts on the wrong machine: systole check"
+                "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \
+                 node. Run: systole check"
             ));
         }
         let group = self.shared_disk.as_ref().filter(|_| self.devices.iter().all(is_unproven))?;
         Some(format!(
-            "{group} has a shared disk, and no fence of {node} has passed its test. When {node} may be switched off, run here: \
-             systole fence test {node}"
+            "{group} has a shared disk, and no fence device of {node} has passed a test. When it is safe to \
+             power {node} off, run on this node: systole fence test {node}"
         ))
     }
 }

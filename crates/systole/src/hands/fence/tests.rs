@@ -7,6 +7,7 @@ mod readiness;
 use super::switch::Power;
 use super::*;
 use crate::hands::testing::{LONG, configuration, skip_time, until};
+use crate::protocol::FindingKind;
 use std::time::Duration;
 use systole_config::{SourceFile, Sources, Surroundings};
 use systole_core::Answer;
@@ -145,7 +146,7 @@ async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
     let (plug, line) = plug().await;
     let mut node = Node::new(&line, LONG);
     node.is_tested().await;
-    assert!(node.ask(false).await.unwrap_err().contains("says that the node is on"));
+    assert!(node.ask(false).await.unwrap_err().contains("reports that the node is on"));
     assert_eq!(plug.lock().switched(), [""; 0], "neither a test nor a question switches");
     assert_eq!(node.ask(true).await, Ok(()));
     assert!(plug.lock().off);
@@ -160,13 +161,13 @@ async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
 #[tokio::test]
 async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
     for (says, expected) in [
-        (None, "does not answer with OFF"),
-        (Some(""), "not done within"),
-        (Some("500 Oops\r\n\r\nOFF hunter2"), "answers 500"),
+        (None, "does not report OFF"),
+        (Some(""), "timed out after"),
+        (Some("500 Oops\r\n\r\nOFF hunter2"), "returned HTTP 500"),
         (Some("401 Who\r\n\r\nOFF"), "password or token"),
-        (Some("302 There\r\nLocation: /is\r\n\r\nOFF"), "answers 302"),
-        (Some("200 OK\r\nContent-Length: 99\r\n\r\nOFF"), "gets no answer"),
-        (Some("200 OK\r\n\r\nOFFLINE"), "does not answer with OFF"),
+        (Some("302 There\r\nLocation: /is\r\n\r\nOFF"), "returned HTTP 302"),
+        (Some("200 OK\r\nContent-Length: 99\r\n\r\nOFF"), "no response from"),
+        (Some("200 OK\r\n\r\nOFFLINE"), "does not report OFF"),
     ] {
         let (plug, line) = plug().await;
         *plug.lock() = Plug { stuck: true, says, ..Plug::default() };
@@ -182,13 +183,13 @@ async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
                 skip_time(Duration::from_secs(480)).await;
             }
         });
-        let why = off.unwrap_err();
+        let why = off.unwrap_err().to_string();
         assert!(why.contains(expected), "{says:?}: {why}");
         assert!(!why.contains("hunter2"), "{why}");
     }
     let (plug, line) = plug().await;
     plug.lock().says = Some("200 OK\r\n\r\nplease log in");
-    assert!(switch(&format!("{line} expect-on=ON")).look().await.unwrap_err().contains("neither"));
+    assert!(switch(&format!("{line} expect-on=ON")).look().await.unwrap_err().to_string().contains("neither"));
 }
 
 #[tokio::test]
@@ -197,7 +198,7 @@ async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
     dark.lock().says = Some("503 Dark\r\n\r\n");
     let mut node = Node::new(&format!("{first}\n{second}"), LONG);
     *node.heard.lock() = true;
-    assert!(node.ask(true).await.unwrap_err().contains("heard again"));
+    assert!(node.ask(true).await.unwrap_err().contains("sending heartbeats again"));
     assert_eq!(good.lock().switched(), [""; 0]);
     *node.heard.lock() = false;
     assert_eq!(node.ask(true).await, Ok(()));
@@ -222,11 +223,11 @@ async fn a_device_that_breaks_is_a_finding_until_it_is_mended() {
     node.is_tested().await;
     plug.lock().says = Some("401 Who\r\n\r\n");
     let text = node.found().await;
-    assert!(text.starts_with("the fence of beta (http://127.0.0.1:") && text.contains("401"), "{text}");
+    assert!(text.starts_with("the fence device of beta (http://127.0.0.1:") && text.contains("401"), "{text}");
     let told = node.fences.tested().told().remove(0);
     assert!(told.fails.is_some() && told.tested_ms.is_some() && !format!("{told:?}{text}").contains("hunter2"));
     plug.lock().says = None;
-    node.next(|report| (report == Report::Mended("the fence of beta".into())).then_some(())).await;
+    node.next(|report| (report == Report::Mended(FindingKind::Fence.of("beta"))).then_some(())).await;
     assert_eq!(node.fences.tested().told()[0].fails, None);
 }
 
@@ -236,7 +237,7 @@ async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
     plug.lock().off = true;
     let mut node = Node::new(&line, LONG);
     *node.heard.lock() = true;
-    assert!(node.found().await.contains("is it the right plug"));
+    assert!(node.found().await.contains("Check the plug"));
     *node.heard.lock() = false;
     assert!(node.ask(true).await.is_err() && node.ask(false).await.is_err());
     assert!(!node.fences.tested().checks()[0].is_healthy());
@@ -267,9 +268,9 @@ async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use
     let file = room.path().join("token");
     let more = format!("method=put off-body='{{\"to\": \"a\\\\b\"}}' header=\"X-Rack: 7 a\" token=@{}", file.display());
     let device = switch(&format!("{line} {more}"));
-    assert!(device.off().await.unwrap_err().contains("token cannot be read"));
+    assert!(device.off().await.unwrap_err().to_string().contains(&format!("cannot read {}", file.display())));
     std::fs::write(&file, "one\naction=two\n").unwrap();
-    assert!(device.off().await.unwrap_err().contains("one line"));
+    assert!(device.off().await.unwrap_err().to_string().contains("one line"));
     std::fs::write(&file, "\u{feff}a\"b#c$d\r\n").unwrap();
     assert_eq!(device.off().await, Ok(()));
     let calls = std::mem::take(&mut plug.lock().calls);

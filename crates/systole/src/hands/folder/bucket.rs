@@ -116,7 +116,9 @@ impl Bucket {
     /// The names of a listing, sorted.
     fn names(&self, list: &str) -> Result<Vec<String>, StoreError> {
         if tags(list, "IsTruncated").next() != Some("false") {
-            return Err("its listing is not whole: name a folder that holds nothing else".to_owned().into());
+            return Err("the bucket listing is incomplete: use a prefix that contains no other objects"
+                .to_owned()
+                .into());
         }
         let mut names: Vec<String> =
             tags(list, "Key").filter_map(|key| Some(key.strip_prefix(&self.prefix)?.into())).collect();
@@ -145,7 +147,8 @@ impl Bucket {
     fn signer(&self) -> Result<Signer, StoreError> {
         let unusable = |why: String| StoreError::Credentials(format!("{}{why}", self.keys.display()));
         let text = std::fs::read(&self.keys).map_err(|error| unusable(format!(": {error}")))?;
-        let keys = credentials(&text).ok_or_else(|| unusable(" has no two keys".to_owned()))?;
+        let keys =
+            credentials(&text).ok_or_else(|| unusable(" must contain an access key and a secret key".to_owned()))?;
         Ok(Signer::new(&keys, &self.region, wall_ms() / 1000))
     }
 
@@ -183,11 +186,11 @@ fn body(response: Response) -> Result<String, StoreError> {
     let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
     match response.status {
         200..300 => Ok(response.body),
-        403 if matches!(said.first(), Some(&("InvalidAccessKeyId" | "SignatureDoesNotMatch"))) => {
-            Err(StoreError::Credentials(format!("it answers 403 ({})", clean(&said.join(": "), 200))))
-        }
-        status if said.is_empty() => Err(format!("it answers {status}").into()),
-        status => Err(format!("it answers {status} ({})", said.join(": ")).into()),
+        403 if matches!(said.first(), Some(&("InvalidAccessKeyId" | "SignatureDoesNotMatch"))) => Err(
+            StoreError::Credentials(format!("the object store returned HTTP 403 ({})", clean(&said.join(": "), 200))),
+        ),
+        status if said.is_empty() => Err(format!("the object store returned HTTP {status}").into()),
+        status => Err(format!("the object store returned HTTP {status} ({})", said.join(": ")).into()),
     }
 }
 

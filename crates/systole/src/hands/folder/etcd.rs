@@ -85,7 +85,7 @@ impl Etcd {
             }
         };
         let Some([.., mark, newest]) = answer["responses"].as_array().map(Vec::as_slice) else {
-            return Err("its answer is not that of etcd 3.4 or later".to_owned().into());
+            return Err("unexpected response from etcd; version 3.4 or later is required".to_owned().into());
         };
         let (name, inside) = (field(newest, "key"), field(newest, "value"));
         // A try that timed out may have created the key, and the next one was then refused it.
@@ -159,13 +159,15 @@ impl Etcd {
     }
 
     fn explain(&self, Refusal { code, message }: &Refusal) -> StoreError {
-        let refuses = format!("it refuses the request ({})", clean(message, 150));
+        let refuses = format!("etcd refused the request ({})", clean(message, 150));
         match *code {
             PERMISSION_DENIED => StoreError::Credentials(format!(
-                "{refuses}; it needs a user who may read and write /{}/",
+                "{refuses}; the etcd user needs read and write permission on /{}/",
                 self.place.prefix
             )),
-            RESOURCE_EXHAUSTED => format!("{refuses}; if it is full: etcdctl compact, defrag, and alarm disarm").into(),
+            RESOURCE_EXHAUSTED => {
+                format!("{refuses}; if etcd is full, run: etcdctl compact, defrag, and alarm disarm").into()
+            }
             _ => refuses.into(),
         }
     }
@@ -174,16 +176,17 @@ impl Etcd {
         self.token = None;
         let file = self.password.display().to_string();
         let unusable =
-            |why: String| StoreError::Credentials(format!("it asks for a login ({}), and {why}", refusal.message));
-        let text = std::fs::read(&self.password).map_err(|error| unusable(format!("{file}: {error}")))?;
+            |why: String| StoreError::Credentials(format!("etcd requires a login ({}), but {why}", refusal.message));
+        let text =
+            std::fs::read(&self.password).map_err(|error| unusable(format!("{file} cannot be read: {error}")))?;
         let (name, password) =
-            credentials(&text).ok_or_else(|| unusable(format!("{file} does not hold USER:PASSWORD")))?;
+            credentials(&text).ok_or_else(|| unusable(format!("{file} does not contain USER:PASSWORD")))?;
         match self.call("auth/authenticate", &json!({"name": name, "password": password}), LOGIN).await? {
             Ok(answer) => self.token = answer["token"].as_str().map(str::to_owned),
             // Authentication has been switched off.
             Err(Refusal { code: FAILED_PRECONDITION, .. }) => {}
             Err(Refusal { message, .. }) => {
-                return Err(StoreError::Credentials(format!("it refuses the login ({message})")));
+                return Err(StoreError::Credentials(format!("etcd refused the login ({message})")));
             }
         }
         Ok(())
@@ -213,7 +216,7 @@ impl Etcd {
                             if self.cluster_id.as_ref().is_some_and(|id| *id != answer["header"]["cluster_id"]) =>
                         {
                             strays += 1;
-                            format!("{member} belongs to another etcd cluster than before")
+                            format!("{member} belongs to a different etcd cluster than before")
                         }
                         (200, _) => {
                             (self.token, self.cluster_id) = (token, answer["header"].get("cluster_id").cloned());
@@ -222,7 +225,7 @@ impl Etcd {
                         // The gateway gives no code for this.
                         (400, None) if message.starts_with("CommonName") => return Err(COMMON_NAME.to_owned().into()),
                         (400..500, Some(code)) => return Ok(Err(Refusal { code, message })),
-                        (status, _) => format!("{member} answers {status} ({message})"),
+                        (status, _) => format!("{member} returned HTTP {status} ({message})"),
                     }
                 }
                 Err(error) => format!("{member}: {error}{}", self.tls_hint(&error)),
@@ -231,16 +234,16 @@ impl Etcd {
         }
         // Most members have another id after a restore of the whole cluster.
         self.cluster_id.take_if(|_| 2 * strays > TRIES.len() * self.place.members.len());
-        Err(format!("no member works; the last one tried, {why}").into())
+        Err(format!("no etcd member works; last error: {why}").into())
     }
 
     fn tls_hint(&self, error: &CurlError) -> &'static str {
         match error.code {
-            Some(60 | 77) => "; name its authority with cacert=",
+            Some(60 | 77) => "; specify the CA certificate with cacert=",
             Some(58) => "; cert= and key= must be a matching pair in PEM, without a passphrase",
             // With TLS 1.3 the refusal of a client arrives after the handshake, at any step of the request.
             Some(16 | 35 | 52 | 55 | 56 | 92) if self.place.scheme == "https" => {
-                "; if it wants a client certificate, name a valid one with cert= and key="
+                "; if etcd requires a client certificate, specify a valid one with cert= and key="
             }
             _ => "",
         }

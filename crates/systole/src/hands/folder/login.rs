@@ -5,7 +5,7 @@ use super::shell::{Shell, Ssh};
 use super::{DEADLINE, StoreError};
 use crate::hands::task::Locked;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::timer::Timer;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
@@ -13,7 +13,6 @@ use tokio::time::{sleep, timeout};
 
 /// Each login is a line in the log of the server.
 const EVERY: Timer = Timer::new("witness-login", Duration::from_secs(60));
-const ABOUT: &str = "the login to the witness";
 
 /// `connected`: the store answers the daemon. While it does not, the daemon logs in itself and reports the failure.
 pub(super) async fn check(ssh: Ssh, path: String, connected: Locked<bool>, reports: UnboundedSender<Report>) {
@@ -25,11 +24,13 @@ pub(super) async fn check(ssh: Ssh, path: String, connected: Locked<bool>, repor
         let why = if has_failed { failure(&mut shell).await } else { None };
         let _ = reports.send(match why.filter(|_| *connected.lock()) {
             Some(why) => {
-                let text =
-                    format!("the witness refuses a new login, so it is lost at the next restart or reload: {why}");
-                Report::Found(Finding::new(ABOUT, text))
+                let text = format!(
+                    "the witness refuses a new login over SSH, so it will be unreachable after the next \
+                         restart or reload: {why}"
+                );
+                Report::Found(Finding::new(FindingKind::WitnessLogin, text))
             }
-            None => Report::Mended(ABOUT.to_owned()),
+            None => Report::Mended(FindingKind::WitnessLogin.into()),
         });
     }
 }

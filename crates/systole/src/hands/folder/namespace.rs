@@ -75,7 +75,8 @@ impl Folder {
                 return Ok(namespace);
             }
         }
-        Err(format!("{NAMESPACES} other clusters use it: give this one a directory of its own").into())
+        Err(format!("{NAMESPACES} other clusters already use this witness store: give this cluster its own directory")
+            .into())
     }
 
     /// Records this cluster in that row of owners, unless the row is another cluster's. Gives the mark of the store if it is ours.

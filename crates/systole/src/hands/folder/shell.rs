@@ -83,8 +83,8 @@ impl Ssh {
         } else if last_line.starts_with("Host key verification failed") {
             let hosts = self.hosts.display();
             format!(
-                "its host key is not the one in {hosts}. If that is expected: ssh-keygen -f {hosts} -R {host}, then: systole \
-                 witness setup"
+                "the SSH host key does not match the one in {hosts}. If that is expected, run: ssh-keygen -f \
+                 {hosts} -R {host}, then: systole witness setup"
             )
             .into()
         } else {
@@ -193,9 +193,10 @@ impl Shell {
         let directory = before.strip_prefix(DIRECTORY);
         self.old_since = directory.is_none().then(Instant::now);
         match directory.filter(|directory| *directory != self.path) {
-            Some(other) => {
-                Err(StoreError::Credentials(format!("the key is restricted to the directory {}", clean(other, 200))))
-            }
+            Some(other) => Err(StoreError::Credentials(format!(
+                "the SSH key is restricted to the directory {}",
+                clean(other, 200)
+            ))),
             None => Ok(process),
         }
     }
@@ -219,10 +220,12 @@ impl Shell {
         command.env_clear().env("PATH", PATH).current_dir("/").process_group(0);
         let spawned = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut child = spawned.map_err(|error| match error.kind() {
-            ErrorKind::NotFound => "it is reached by ssh, which is not here: install the OpenSSH client".to_owned(),
-            _ => format!("no process for it: {error}"),
+            ErrorKind::NotFound => "ssh is not installed: install the OpenSSH client".to_owned(),
+            _ => format!("cannot start a shell for the witness directory: {error}"),
         })?;
-        let output = BufReader::new(child.stdout.take().ok_or_else(|| "no pipe from its process".to_owned())?);
+        let output = BufReader::new(
+            child.stdout.take().ok_or_else(|| "cannot read the output of the witness shell".to_owned())?,
+        );
         Ok(Process { child, output })
     }
 }

@@ -131,9 +131,9 @@ fn an_object_store_gives_each_number_away_once() {
         std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
         assert!(why().await.contains("Failed to connect"));
         let minio = Minio::start(rustix::thread::gettid().as_raw_pid().cast_unsigned()).unwrap();
-        assert!(why().await.starts_with("it answers 403 (InvalidAccessKeyId"));
+        assert!(why().await.starts_with("the object store returned HTTP 403 (InvalidAccessKeyId"));
         std::fs::write(directory.path().join(KEYS), Minio::KEYS).unwrap();
-        assert!(why().await.starts_with("it answers 404 (NoSuchBucket"));
+        assert!(why().await.starts_with("the object store returned HTTP 404 (NoSuchBucket"));
         minio.request("PUT", "later", "").unwrap();
         each_number_is_given_away_once(&mut nodes).await;
         each_right_is_given_away_once(&mut nodes).await;

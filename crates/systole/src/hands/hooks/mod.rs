@@ -11,7 +11,7 @@ use super::agent::process::{Call, Turn, exit_words};
 use super::agent::trusted;
 use super::work::Report;
 use crate::bridge::Level;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use script::Verdict;
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -96,7 +96,7 @@ impl Hooks {
         let Some(queue) = &self.queue else { return };
         if let Err(TrySendError::Full(lost)) = queue.try_send(Change { node: node.clone(), state, own: self.own }) {
             let text = format!(
-                "rc.d/{STATUS} is {QUEUE} events behind and will not hear that {} is {}.",
+                "rc.d/{STATUS} is {QUEUE} events behind; dropped the event that {} is {}.",
                 lost.node,
                 lost.state.as_str()
             );
@@ -146,7 +146,7 @@ impl Runner {
     /// Whether root may run it is found out before it is needed.
     async fn look(&self) {
         let path = self.directory.join(STATUS);
-        let about = path.display().to_string();
+        let about = FindingKind::Hook.of(path.display());
         let looked = tokio::task::spawn_blocking(move || trusted(&path)).await;
         // A closed channel means that hands ends.
         let _ = self.notes.send(match looked {
@@ -194,7 +194,7 @@ impl Runner {
             }
             Ok(finished) => {
                 let words = exit_words(finished.status);
-                self.note(Level::Warn, format!("{} ended with {words}{}", path.display(), finished.output.said()));
+                self.note(Level::Warn, format!("{} failed with {words}{}", path.display(), finished.output.said()));
             }
             Err(error) => self.note(Level::Warn, error.to_string()),
         }

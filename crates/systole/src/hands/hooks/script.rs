@@ -48,8 +48,8 @@ pub fn judge(path: &Path) -> Verdict {
         Ok(_) => match acts(&String::from_utf8_lossy(&text)) {
             None => Verdict::Run,
             Some(word) => Verdict::Refused(format!(
-                "it calls {word}, as Heartbeat's own scripts do to move resources; systoled moves them itself. Keep \
-                 your own commands in it, and take that one out"
+                "it calls {word}, which would move resources without systoled knowing. Remove that call from \
+                 the script"
             )),
         },
     }
@@ -92,8 +92,8 @@ pub fn unused(directory: &Path) -> Vec<String> {
 pub fn why_unused(name: &str) -> String {
     match name {
         "ip-request" | "ip-request-resp" | "hb_takeover" | "ask_resources" => {
-            "it was Heartbeat's own way to move resources, which systoled does itself".to_owned()
+            "Heartbeat used it to move resources, which systoled does itself".to_owned()
         }
-        _ => format!("only {STATUS} and {SCRIPT} are told to scripts"),
+        _ => format!("only rc.d/{STATUS} and rc.d/{SCRIPT} are supported"),
     }
 }

@@ -116,7 +116,7 @@ async fn a_flood_is_bounded_and_told() {
         place.hooks.told(&state(&format!("node{number}"), NodeState::Up));
     }
     let lost = note(&mut place.notes, "events behind").await;
-    assert!(lost.starts_with("Warn rc.d/status is 64 events behind and will not hear that node"), "{lost}");
+    assert!(lost.starts_with("Warn rc.d/status is 64 events behind; dropped the event that node"), "{lost}");
     place.hooks.close(Duration::ZERO).await;
 }
 
@@ -170,7 +170,7 @@ fn scripts_that_no_event_runs_are_known() {
     std::fs::write(dir.path().join("README"), "").unwrap();
     assert_eq!(unused(dir.path()), ["ip-request", "starting"]);
     assert!(why_of("ip-request").contains("does itself"));
-    assert_eq!(why_of("starting"), "only status and notice are told to scripts");
+    assert_eq!(why_of("starting"), "only rc.d/status and rc.d/notice are supported");
 }
 
 fn why_of(name: &str) -> String {

@@ -74,9 +74,7 @@ impl Writer {
                     self.lost.fetch_add(1, Ordering::Relaxed);
                     if !self.failing {
                         let name = self.target.name();
-                        (self.warn)(&format!(
-                            "cannot log to {name}: {error}; the other targets go on, this one is tried again with each line"
-                        ));
+                        (self.warn)(&format!("cannot log to {name}: {error}; will retry with each line"));
                     }
                     self.failing = true;
                 }

@@ -6,7 +6,7 @@ mod hanging;
 use super::{AGAIN, HANGS, Memory};
 use crate::hands::testing::{in_private_network, until};
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::state::peers::{self, Heard};
 use crate::state::{Directory, Store, Writer};
 use rustix::mount::MountFlags;
@@ -62,7 +62,7 @@ async fn a_directory_that_is_removed_while_it_runs_is_written_again_and_told_of(
     tokio::time::sleep(AGAIN.get() / 2).await;
     std::fs::remove_dir_all(&state).unwrap();
     let text = said(&mut reports).await;
-    assert!(text.contains("hb_generation, hb_uuid, life in ") && text.contains("is written again"), "{text}");
+    assert!(text.contains("hb_generation, hb_uuid, life in ") && text.starts_with("Rewrote "), "{text}");
     assert_eq!(std::fs::read_to_string(state.join("hb_generation")).unwrap(), "              7\n");
     memory.close(Duration::from_secs(30)).await;
 }
@@ -83,7 +83,7 @@ async fn what_cannot_be_written_is_told_once_tried_again_and_told_when_done() {
     let state = dir.path().join("state");
     std::fs::write(&state, "").unwrap();
     let (mut memory, mut reports) = memory(dir.path());
-    assert!(said(&mut reports).await.starts_with("Generation 5 could not be kept: "));
+    assert!(said(&mut reports).await.starts_with("Cannot save generation 5: "));
     tokio::time::sleep(AGAIN.get() * 3).await;
     std::fs::remove_file(&state).unwrap();
     let text = said(&mut reports).await;
@@ -106,12 +106,12 @@ fn a_disk_that_fills_up_is_told_of_before_anything_has_to_be_kept() {
         // Nothing new; it looks at once.
         memory.remember(5);
         let text = said(&mut reports).await;
-        assert!(text.contains("No space left on device") && text.contains("Free or mend"), "{text}");
+        assert!(text.contains("No space left on device") && text.contains("Free disk space"), "{text}");
         std::fs::remove_file(&fill).unwrap();
         memory.remember(5);
         let text = said(&mut reports).await;
         assert!(text.contains("can be written again"), "{text}");
-        assert_eq!(reports.recv().await, Some(Report::Mended(super::ABOUT.to_owned())));
+        assert_eq!(reports.recv().await, Some(Report::Mended(FindingKind::StateDirectory.into())));
         rustix::mount::mount_remount(&state, MountFlags::RDONLY, c"").unwrap();
         memory.remember(5);
         let text = said(&mut reports).await;
@@ -132,7 +132,7 @@ async fn a_disk_that_hangs_is_told_of_and_holds_nobody_up() {
         tokio::task::yield_now().await;
     }
     tokio::time::advance(HANGS * 2).await;
-    assert!(said(&mut reports).await.contains("hangs; the node goes on"));
+    assert!(said(&mut reports).await.contains("hangs; the node keeps running"));
     memory.remember(8);
     disk.recover();
     memory.close(Duration::from_secs(30)).await;

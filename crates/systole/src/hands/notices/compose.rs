@@ -4,6 +4,7 @@
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
 use super::title::{contested, title};
+use super::troubleshooting::{self, HelpSection};
 use crate::exit;
 use crate::hands::news::{Fact, Words};
 use crate::protocol::Found;
@@ -85,8 +86,7 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
     troubles.retain(|trouble| trouble.code > 0);
     let exit = status.map(|_| verdict::worst(&troubles));
     let todo = telling.batch.events.iter().filter_map(|one| compare(one, words));
-    let mut troubles: Vec<String> =
-        todo.chain(troubles.iter().map(|trouble| clean(&words.plain(&trouble.text), TROUBLE))).collect();
+    let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| clean(&trouble.text, TROUBLE))).collect();
     if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {
         troubles.truncate(TROUBLES);
         troubles.push(format!("and {more} more"));
@@ -96,7 +96,7 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
     let mut text = format!("{title}\n");
     text.extend(outage(&telling.batch, status, me));
     if !batch.events.is_empty() {
-        let _ = writeln!(text, "\nWhat happened, by the clock of {me}:");
+        let _ = writeln!(text, "\nWhat happened (local time on {me}):");
     }
     for one in &batch.events {
         let again = if one.times > 1 {
@@ -107,16 +107,17 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
         let _ = writeln!(text, "  {}  {}{again}", Local::at(one.at_ms).time(), one.text);
     }
     if batch.more > 0 {
-        let _ = writeln!(text, "  and {} events more", batch.more);
+        let _ = writeln!(text, "  and {} more events", batch.more);
     }
     if status.is_some() {
-        let _ = writeln!(text, "\nHow it stands, seen from {me}, and what to do:");
+        let _ = writeln!(text, "\nCurrent status, as seen from {me}:");
         text.extend(troubles.iter().map(|line| format!("  - {line}\n")));
         if troubles.is_empty() {
-            text.push_str("  - everything is fine; nothing has to be done\n");
+            text.push_str("  - everything is fine; no action is needed\n");
         }
     }
-    let _ = writeln!(text, "\nMore, on {me}: systole status, systole why, systole history");
+    text.push_str(&troubleshooting::paragraph(&troubleshooting::sections(&telling.batch, status, exit)));
+    let _ = writeln!(text, "\nFor details, run on {me}: systole status, systole why, systole history");
     let events = batch.events.iter().map(|one| Told { at_ms: one.at_ms, text: one.text.clone() }).collect();
     let text = shortened(&text, TEXT);
     let urgent = exit == Some(exit::DOWN) || contested(&telling.batch).is_some();
@@ -150,25 +151,26 @@ fn compare(one: &Happened, words: &Words) -> Option<String> {
     let (group, me) = (words.group(key), &words.me);
     let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
     Some(format!(
-        "{group} ran on {me} and on {node}{span}, and visitors reached one or the other: compare what was written on both (orders, \
-         uploads, databases), then look for what separated the machines"
+        "{group} ran on {me} and on {node}{span}, and clients may have reached either: compare what was written \
+         on both (orders, uploads, databases), then find the cause of the partition"
     ))
 }
 
 /// What `systole drill` sends to see whether anybody gets it.
 pub fn trial(words: &Words, at_ms: u64) -> Notice {
-    let title = format!("{}: a test of the notices; nothing has happened", words.me);
-    let text = format!("{title}\n\nYou will be told here when something does.\n");
+    let title = format!("{}: test notification; no action is needed", words.me);
+    let text = format!("{title}\n\nNotifications from this cluster will arrive here.\n");
     bare(title, text, words, at_ms)
 }
 
 /// The first one that arrives after others were given up.
 pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
-    let notices = if titles.len() == 1 { "notice" } else { "notices" };
-    let title = format!("{}: {} earlier {notices} did not reach you", words.me, titles.len());
+    let notices = if titles.len() == 1 { "notification" } else { "notifications" };
+    let title = format!("{}: {} earlier {notices} could not be delivered", words.me, titles.len());
     let mut text = format!("{title}\n\n");
     text.extend(titles.iter().map(|title| format!("  - {title}\n")));
-    let _ = writeln!(text, "\nWhat happened, on {}: systole history. How it stands: systole status", words.me);
+    text.push_str(&troubleshooting::paragraph(&[HelpSection::Notifications]));
+    let _ = writeln!(text, "\nFor details, run on {}: systole status, systole history", words.me);
     bare(title, shortened(&text, TEXT), words, at_ms)
 }
 

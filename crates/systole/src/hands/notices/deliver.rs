@@ -2,16 +2,17 @@
 //! one that hangs delays no other. Not here: what is told (compose), web hooks (hook).
 
 use super::compose::{self, Notice};
+use super::error::DeliveryError;
 use crate::bridge::Level;
 use crate::hands::agent::environment::Environment;
-use crate::hands::agent::process::{Call, Turn, exit_words};
+use crate::hands::agent::process::{Call, Turn};
 use crate::hands::asides::{Aside, Others};
 use crate::hands::curl::Curl;
 use crate::hands::hooks::script::{Verdict, judge};
 use crate::hands::native::mailto::{self, Mailer};
 use crate::hands::news::Words;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::text::clean;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -24,10 +25,10 @@ use tokio::sync::watch;
 
 /// This many fit one packet.
 const DIGESTS: usize = 100;
+/// The most bytes of an error that are reported.
+const REASON_MAX: usize = 500;
 /// One try.
 const WITHIN: Duration = Duration::from_secs(30);
-/// The subject of a finding about a receiver begins with this.
-pub const ABOUT: &str = "notices to ";
 
 /// The pauses between tries.
 #[derive(Debug, Clone, Copy)]
@@ -102,37 +103,39 @@ impl Way {
     ///
     /// # Errors
     /// A reason for people.
-    pub async fn tell(&self, notice: &Notice) -> Result<(), String> {
+    pub async fn tell(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let way = async {
             match self {
                 Way::Mail(to, mailer) => {
                     let recipients = [to.clone()];
-                    mailto::post(mailer, notice.node.as_str(), &recipients, &notice.title, &notice.text).await
+                    mailto::post(mailer, notice.node.as_str(), &recipients, &notice.title, &notice.text)
+                        .await
+                        .map_err(DeliveryError::transport)
                 }
                 Way::Hook { hook, curl, .. } => curl.post(hook, notice).await,
                 Way::Script { path, environment, turn } => script(path, environment, turn, notice).await,
                 #[cfg(test)]
-                Way::Ear(ear) => ear.send(notice.clone()).map_err(|_| "deaf".to_owned()),
+                Way::Ear(ear) => ear.send(notice.clone()).map_err(DeliveryError::transport),
             }
         };
-        tokio::time::timeout(WITHIN, way).await.unwrap_or_else(|_| Err(format!("no answer within {WITHIN:?}")))
+        tokio::time::timeout(WITHIN, way).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
     }
 
     /// Would a notice get there? Asked by day, so that nobody finds out at night; nobody is told anything for it.
-    async fn look(&self) -> Result<(), String> {
+    async fn look(&self) -> Result<(), DeliveryError> {
         let looked = async {
             match self {
-                Way::Mail(_, mailer) => mailto::is_there(mailer).await,
+                Way::Mail(_, mailer) => mailto::is_there(mailer).await.map_err(DeliveryError::transport),
                 Way::Hook { hook, curl, .. } => curl.look(hook).await,
                 Way::Script { path, .. } => match judged(path).await {
-                    Verdict::Refused(why) => Err(format!("it is not run: {why}")),
+                    Verdict::Refused(why) => Err(DeliveryError::ScriptRefused(why)),
                     Verdict::Run | Verdict::Absent => Ok(()),
                 },
                 #[cfg(test)]
                 Way::Ear(_) => Ok(()),
             }
         };
-        tokio::time::timeout(WITHIN, looked).await.unwrap_or_else(|_| Err(format!("no answer within {WITHIN:?}")))
+        tokio::time::timeout(WITHIN, looked).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
     }
 
     /// Tells one notice after the other, each again until it has arrived or is given up; ends when nobody sends any more. Between
@@ -165,17 +168,22 @@ impl Post {
     async fn deliver(&mut self, notice: &Notice) {
         let Around { reports, ending, pace, .. } = self.around.clone();
         let (title, mut tries, mut ending, mut first) = (&notice.title, pace.tries.iter(), ending, true);
-        while let Err(why) = self.try_once(notice).await {
+        while let Err(error) = self.try_once(notice).await {
+            let why = clean(&error.to_string(), REASON_MAX);
             let note = |level, text| drop(reports.send(Report::Note { level, text }));
-            let Some(pause) = tries.next().filter(|_| !*ending.borrow()) else {
-                note(Level::Error, format!("The notice \"{title}\" did not reach {} and is given up: {why}", self.way));
+            let pause = if *ending.borrow() { None } else { tries.next() };
+            let Some(pause) = pause else {
+                note(
+                    Level::Error,
+                    format!("Cannot deliver notification \"{title}\" to {}, giving up: {why}", self.way),
+                );
                 self.missed.push(title.clone());
                 return;
             };
             if std::mem::take(&mut first) {
                 note(
                     Level::Warn,
-                    format!("The notice \"{title}\" did not reach {} and is tried again: {why}", self.way),
+                    format!("Cannot deliver notification \"{title}\" to {}, will retry: {why}", self.way),
                 );
             }
             // A daemon that ends tries a last time.
@@ -183,8 +191,8 @@ impl Post {
         }
     }
 
-    async fn try_once(&mut self, notice: &Notice) -> Result<(), String> {
-        let told = self.way.tell(notice).await.map_err(|why| clean(&why, 500));
+    async fn try_once(&mut self, notice: &Notice) -> Result<(), DeliveryError> {
+        let told = self.way.tell(notice).await;
         if told.is_ok() {
             for digests in notice.covers.chunks(DIGESTS) {
                 self.around.others.hear_twice(Aside::Told(digests.to_vec()));
@@ -197,7 +205,7 @@ impl Post {
     /// What was given up is made up for by one notice, which arrives as soon as any would.
     async fn look(&mut self) {
         if self.missed.is_empty() {
-            let looked = self.way.look().await.map_err(|why| clean(&why, 500));
+            let looked = self.way.look().await;
             return self.is(looked.as_ref().err());
         }
         let notice = compose::missed(&self.missed, &self.around.words, wall_ms());
@@ -207,13 +215,14 @@ impl Post {
     }
 
     /// A single failure may be an accident.
-    fn is(&mut self, why: Option<&String>) {
-        let (way, about) = (&self.way, format!("{ABOUT}{}", self.way));
+    fn is(&mut self, why: Option<&DeliveryError>) {
+        let (way, about) = (&self.way, FindingKind::Notifications.of(&self.way));
         let report = match why {
             None => Report::Mended(about),
             Some(_) if !self.failed => return self.failed = true,
-            Some(why) => {
-                let text = format!("notices do not reach {way}: {why}; until that is mended nobody is told there");
+            Some(error) => {
+                let why = clean(&error.to_string(), REASON_MAX);
+                let text = format!("notifications do not reach {way}: {why}");
                 Report::Found(Finding::new(about, text))
             }
         };
@@ -229,13 +238,13 @@ async fn judged(path: &Path) -> Verdict {
     tokio::task::spawn_blocking(move || judge(&looked)).await.unwrap_or(Verdict::Absent)
 }
 
-async fn script(path: &Path, environment: &Environment, turn: &Turn, notice: &Notice) -> Result<(), String> {
+async fn script(path: &Path, environment: &Environment, turn: &Turn, notice: &Notice) -> Result<(), DeliveryError> {
     match judged(path).await {
         Verdict::Run => {}
         Verdict::Absent => return Ok(()),
-        Verdict::Refused(why) => return Err(format!("it is not run: {why}")),
+        Verdict::Refused(why) => return Err(DeliveryError::ScriptRefused(why)),
     }
-    let json = serde_json::to_string(notice).map_err(|error| error.to_string())?;
+    let json = serde_json::to_string(notice).map_err(DeliveryError::transport)?;
     let facts = [("HA_t", "notice"), ("HA_TITLE", &notice.title), ("HA_TEXT", &notice.text), ("HA_JSON", &json)];
     let call = Call {
         program: path.to_owned(),
@@ -243,9 +252,9 @@ async fn script(path: &Path, environment: &Environment, turn: &Turn, notice: &No
         environment: environment.with(facts.map(|(name, value)| (name.to_owned(), value.to_owned()))).pairs().to_vec(),
         deadline: WITHIN,
     };
-    let finished = call.run(turn).await.map_err(|error| error.to_string())?;
+    let finished = call.run(turn).await.map_err(DeliveryError::transport)?;
     if finished.status.success() {
         return Ok(());
     }
-    Err(format!("it ended with {}{}", exit_words(finished.status), finished.output.said()))
+    Err(DeliveryError::ScriptFailed { status: finished.status, output: finished.output.said() })
 }

@@ -2,6 +2,7 @@
 //! Not here: when one is called (deliver), what it is sent (payload).
 
 use super::compose::Notice;
+use super::error::DeliveryError;
 use super::payload::{Payload, payload};
 use crate::hands::curl::{Curl, Response, option};
 use serde_json::Value;
@@ -15,18 +16,16 @@ impl Curl {
     ///
     /// # Errors
     /// A reason for people, without the secrets of the hook.
-    pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), String> {
+    pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), DeliveryError> {
         let Payload { url, headers, body } = payload(hook, notice);
         let headers: String = headers.iter().map(|header| option("header", header)).collect();
         let Response { status: code, redirect, body } =
             self.call(&url, &(headers + &option("data-raw", &body))).await?;
         match (Hook::parse(&redirect), reason(hook, &body)) {
             _ if (200..300).contains(&code) => Ok(()),
-            (Some(new), _) => Err(format!(
-                "it answers {code}, as it has moved to {new}: write its new address into ha.cf (#@ notify)"
-            )),
-            (None, Some(reason)) => Err(format!("it answers {code} ({reason})")),
-            (None, None) => Err(format!("it answers {code}")),
+            (Some(new), _) => Err(DeliveryError::Moved { status: code, server: new.to_string() }),
+            (None, Some(reason)) => Err(DeliveryError::Rejected { status: code, reason }),
+            (None, None) => Err(DeliveryError::HttpStatus(code)),
         }
     }
 
@@ -34,13 +33,15 @@ impl Curl {
     ///
     /// # Errors
     /// As [`Curl::post`].
-    pub async fn look(&self, hook: &Hook) -> Result<(), String> {
+    pub async fn look(&self, hook: &Hook) -> Result<(), DeliveryError> {
         self.call(&format!("{hook}/"), "head\n").await.map(drop)
     }
 
-    async fn call(&self, url: &str, more: &str) -> Result<Response, String> {
+    async fn call(&self, url: &str, more: &str) -> Result<Response, DeliveryError> {
         let options = option("url", url) + more + "max-time = 20\n";
-        self.request(&options, ANSWER).await.map_err(|error| error.to_string().replace(url, "it"))
+        self.request(&options, ANSWER)
+            .await
+            .map_err(|error| DeliveryError::Transport(error.to_string().replace(url, "the URL")))
     }
 }
 

@@ -161,7 +161,7 @@ impl Ledger {
         for happened in &batch.events {
             let (node, how) = match &happened.fact {
                 Fact::Event(Event::PeerDead { node, .. }) if let Some(by) = seen_by(node) => {
-                    (node, format!("{} cannot reach {node}, but {by} hears it", self.me))
+                    (node, format!("{} cannot reach {node}, but {by} can", self.me))
                 }
                 Fact::Event(Event::PeerDead { node, .. }) => (node, format!("{node} is dead")),
                 Fact::Event(Event::PeerLeft { node }) => (node, format!("{node} was stopped")),

@@ -3,6 +3,7 @@
 
 mod compose;
 mod deliver;
+mod error;
 mod gather;
 mod hook;
 mod ledger;
@@ -12,6 +13,7 @@ mod subject;
 #[cfg(test)]
 mod tests;
 mod title;
+mod troubleshooting;
 mod turn;
 
 use super::agent::environment::Environment;
@@ -26,7 +28,6 @@ use super::work::Report;
 use crate::bridge::Level;
 use crate::protocol::Delivered;
 use compose::Notice;
-pub use deliver::ABOUT;
 use deliver::{Around, Pace, Way};
 use gather::{Batch, Gather};
 use ledger::{Ledger, Now, Telling};
@@ -101,7 +102,9 @@ impl Ways {
         let told: Vec<_> = there
             .map(|way| {
                 let notice = Arc::clone(&notice);
-                tokio::spawn(async move { Delivered { to: way.to_string(), why: way.tell(&notice).await.err() } })
+                tokio::spawn(async move {
+                    Delivered { to: way.to_string(), why: way.tell(&notice).await.err().map(|error| error.to_string()) }
+                })
             })
             .collect();
         let mut all = Vec::new();
@@ -163,7 +166,7 @@ impl Notices {
         self.ending.send_replace(true);
         if timeout(within, &mut self.teller).await.is_err() {
             self.teller.abort();
-            let text = "This daemon ends while notices are on their way; they may not arrive.".to_owned();
+            let text = "The daemon is exiting with undelivered notifications; they may be lost.".to_owned();
             let _ = self.reports.send(Report::Note { level: Level::Warn, text });
         }
     }
@@ -253,7 +256,7 @@ impl Teller {
         let notice = Arc::new(compose::notice(telling, status, &found, &self.words, wall_ms()));
         for (way, queue) in queues.iter().filter(|(way, _)| way.exists()) {
             if queue.try_send(Arc::clone(&notice)).is_err() {
-                let text = format!("{way} is {QUEUE} notices behind and will not hear: {}", notice.title);
+                let text = format!("{QUEUE} notifications are already queued for {way}; dropped: {}", notice.title);
                 // A closed channel means that hands ends.
                 let _ = self.reach.reports.send(Report::Note { level: Level::Error, text });
             }

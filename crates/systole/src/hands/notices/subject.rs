@@ -25,7 +25,7 @@ impl Subject {
             Fact::Event(event) => event,
             Fact::Died(node) => return Subject::Here(node.to_string()),
             Fact::Found(finding) | Fact::Mended(finding) => {
-                let about = finding.about.clone();
+                let about = finding.about.identifier();
                 return match &finding.group {
                     Some(key) => Subject::HereOf(key.clone(), about),
                     None => Subject::Here(about),

@@ -11,7 +11,7 @@ use super::*;
 use crate::bridge::ToHeart;
 use crate::hands::asides::Aside;
 use crate::hands::testing::{address, configuration};
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use crate::samples;
 use std::sync::Mutex;
 use systole_core::output::GroupChange;
@@ -28,7 +28,7 @@ fn name(name: &str) -> NodeName {
 }
 
 fn group(change: GroupChange, why: &str) -> Event {
-    Event::Group { group: GroupId::of_key(KEY), key: KEY.into(), change, why: why.into() }
+    Event::Group { group: GroupId::of_key(KEY), key: KEY.into(), change, why: why.into(), cause: None }
 }
 
 fn words(me: &str) -> Words {
@@ -127,6 +127,11 @@ fn dead(status: &mut Status) {
     status.nodes.iter_mut().filter(|node| !node.me).for_each(|node| node.state = NodeState::Dead);
 }
 
+/// Returns the anchors of the troubleshooting links.
+fn links(notice: &Notice) -> Vec<&str> {
+    notice.text.lines().filter_map(|line| Some(line.split_once("/troubleshooting.md#")?.1)).collect()
+}
+
 fn silent(node: &str, link: &str) -> Event {
     Event::LinkDead { node: name(node), link: LinkName(link.into()) }
 }
@@ -148,10 +153,11 @@ async fn a_failover_is_one_notice_that_says_what_to_do() {
     beta.stands(|status| status.groups[0].starting.clear());
     let notice = beta.heard.recv().await.unwrap();
     assert_eq!(notice.title, "shop: taken over by beta, as alpha is dead");
-    for part in ["alpha is dead: nothing was heard of it for 10.0 s", "shop runs on beta", "systemctl start systoled"] {
+    for part in ["alpha is dead: no heartbeat for 10.0 s", "shop runs on beta", "systemctl start systoled"] {
         assert!(notice.text.contains(part), "{part}\n{}", notice.text);
     }
     assert_eq!((notice.exit, notice.events.len()), (Some(1), 4));
+    assert_eq!(links(&notice), ["a-node-is-dead-or-unreachable", "a-link-is-down"]);
     sleep(MINUTE).await;
     assert!(beta.titles().is_empty());
 }
@@ -169,6 +175,7 @@ async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
     beta.told(group(GroupChange::Failed, "apache2: start failed"));
     let notice = beta.heard.recv().await.unwrap();
     assert_eq!(notice.title, "shop is down: alpha is dead, and beta cannot start it");
+    assert_eq!(links(&notice), ["a-service-is-down", "a-node-is-dead-or-unreachable", "a-service-fails"]);
     assert!(notice.text.contains("start failed") && !notice.text.contains("IPaddr2"), "{}", notice.text);
 
     let mut beta = node("beta");
@@ -185,7 +192,7 @@ async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
 
     // Something else is told meanwhile.
     beta.told(silent("alpha", "eth0"));
-    let full = Finding::new("the disk", "the disk is full");
+    let full = Finding::new(FindingKind::DiskSpace, "the disk is full");
     beta.found.send_modify(|picture| assert!(picture.add(full.clone())));
     beta.notices.told(0, Fact::Found(full));
     let notice = beta.heard.recv().await.unwrap();
@@ -227,13 +234,16 @@ async fn in_vain(span: Duration, alpha: &mut Node, beta: &mut Node) {
 async fn what_fails_everywhere_is_told_once_each_hour_and_holds_back_no_other_news() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
     in_vain(10 * MINUTE, &mut alpha, &mut beta).await;
-    let start = Finding { group: Some(KEY.into()), ..Finding::new("the start of apache2", "it could not be started") };
+    let start = Finding {
+        group: Some(KEY.into()),
+        ..Finding::new(FindingKind::ServicePreflight.of("apache2"), "it could not be started")
+    };
     beta.notices.told(0, Fact::Found(start));
     in_vain(10 * SECOND, &mut alpha, &mut beta).await;
     let first = "shop is down: neither alpha nor beta can start it";
     assert_eq!((alpha.titles(), beta.titles()), (vec![first.to_owned()], vec![]));
 
-    beta.notices.told(0, Fact::Found(Finding::new("the disk", "the disk is full")));
+    beta.notices.told(0, Fact::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
     in_vain(10 * SECOND, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles().len(), beta.titles().len()), (0, 1));
 
@@ -285,7 +295,8 @@ async fn two_owners_are_told_with_how_long_it_was_and_what_to_do() {
     }
     pass(MINUTE, &mut alpha, &mut beta).await;
     let notice = beta.heard.try_recv().unwrap();
-    assert_eq!(notice.title, "shop ran on both machines for 18 s: compare the data");
+    assert_eq!(notice.title, "split brain: shop ran on both nodes for 18 s; compare the data");
+    assert_eq!(links(&notice), ["split-brain"]);
     assert!(notice.text.contains("compare what was written on both"), "{}", notice.text);
     assert_eq!((alpha.titles(), beta.titles()), (vec![], vec![]));
 }
@@ -322,7 +333,7 @@ async fn a_failure_among_many_moves_is_told() {
     alpha.told(group(GroupChange::Blocked, "it does not stop"));
     let notice = alpha.heard.recv().await.unwrap();
     assert_eq!(notice.events.len(), 40);
-    assert!(notice.text.contains("it does not stop") && notice.text.contains("and 11 events more"), "{}", notice.text);
+    assert!(notice.text.contains("it does not stop") && notice.text.contains("and 11 more events"), "{}", notice.text);
 }
 
 /// curl takes 100 KiB in a line of its settings, and Linux 128 KiB in one variable of a script.

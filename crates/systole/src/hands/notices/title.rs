@@ -22,17 +22,17 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
     if let Some(status) = status {
         let at_once = status.groups.iter().filter(|group| group.owners.len() > 1);
         let keys: Vec<&str> = at_once.map(|group| group.key.as_str()).collect();
-        parts.extend(several(&keys, words).map(|groups| format!("{groups}: on two machines at once")));
+        parts.extend(several(&keys, words).map(|groups| format!("{groups}: split brain, running on two nodes")));
         told.extend(keys);
         parts.extend(down(telling, status, words, &mut told));
     }
     let batch = &telling.batch;
-    parts.extend(contested(batch).map(|address| format!("two machines answer for {address}")));
+    parts.extend(contested(batch).map(|address| format!("address conflict: two hosts answer for {address}")));
     for one in &batch.events {
         let Fact::Event(Event::BothHold { key, .. }) = &one.fact else { continue };
         if !told.contains(&key.as_str()) {
             let lasted = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
-            parts.push(format!("{} ran on both machines{lasted}: compare the data", words.group(key)));
+            parts.push(format!("split brain: {} ran on both nodes{lasted}; compare the data", words.group(key)));
             told.push(key);
         }
     }

@@ -4,7 +4,7 @@
 use super::{FILES, Record};
 use crate::hands::testing::in_private_network;
 use crate::hands::work::Report;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKind};
 use rustix::mount::MountFlags;
 use std::time::Duration;
 use tokio::sync::mpsc::unbounded_channel;
@@ -63,7 +63,7 @@ fn a_place_that_cannot_be_written_is_told_once_and_a_later_head_begins_anew() {
     let mut record = Record::start(Some(dir.clone()), notes);
     assert_eq!(record.take(b"{\"head\":1}"), None);
     let Some(Report::Found(Finding { text, .. })) = told.blocking_recv() else { panic!("nothing told") };
-    assert!(text.contains("recordings") && text.contains("runs on"), "{text}");
+    assert!(text.contains("recordings") && text.contains("keeps running"), "{text}");
     let lost = record.take(b"{\"turn\":1}");
     assert_eq!(lost, Some(2), "heart is asked for a new head");
     assert_eq!(record.take(b"{\"turn\":2}"), None, "and not again at once");
@@ -72,5 +72,9 @@ fn a_place_that_cannot_be_written_is_told_once_and_a_later_head_begins_anew() {
     assert_eq!(record.take(b"{\"turn\":3}"), None);
     record.close(LONG);
     assert_eq!(std::fs::read_to_string(dir.join("00000001.jsonl")).unwrap(), "{\"head\":2}\n{\"turn\":3}\n");
-    assert_eq!(told.try_recv(), Ok(Report::Mended(super::ABOUT.to_owned())), "told once, and when it was well again");
+    assert_eq!(
+        told.try_recv(),
+        Ok(Report::Mended(FindingKind::Recording.into())),
+        "told once, and when it was well again"
+    );
 }

@@ -22,7 +22,7 @@ async fn heart_gone_without_a_word_means_release_everything() {
     let order = [
         "CRIT: Emergency Shutdown: Master Control process died.",
         "Running /etc/init.d/apache2 stop",
-        "Everything is released.",
+        "All resources are stopped.",
     ];
     let places: Vec<_> = order.iter().map(|line| text.find(line).unwrap_or_else(|| panic!("{line}: {text}"))).collect();
     assert!(places.is_sorted(), "{text}");
@@ -42,7 +42,7 @@ async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end(
     assert_eq!(done, ["inspect", "run 1", &maintain, "release", "spare []", "release"]);
     let text = log(&dir);
     assert!(
-        text.contains("Services run on here for the next systoled") && text.contains("Everything is released."),
+        text.contains("Services keep running without the daemon") && text.contains("All resources are stopped."),
         "{text}"
     );
 }
@@ -62,7 +62,7 @@ async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_writte
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (dir, done) = heart.ended().await;
     assert_eq!(done.last().map(String::as_str), Some("release"));
-    assert!(log(&dir).contains("Everything is released."), "{}", log(&dir));
+    assert!(log(&dir).contains("All resources are stopped."), "{}", log(&dir));
 }
 
 #[tokio::test]
@@ -73,7 +73,10 @@ async fn a_failed_stop_at_the_end_is_not_called_a_release() {
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (dir, _) = heart.ended().await;
     let text = log(&dir);
-    assert!(text.contains("Something may still run here") && !text.contains("Everything is released"), "{text}");
+    assert!(
+        text.contains("Some resources may still be running") && !text.contains("All resources are stopped"),
+        "{text}"
+    );
 }
 
 #[tokio::test]

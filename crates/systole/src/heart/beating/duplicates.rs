@@ -5,7 +5,7 @@
 
 use super::Heart;
 use crate::bridge::ToHands;
-use crate::protocol::Finding;
+use crate::protocol::{Finding, FindingKey, FindingKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -87,14 +87,14 @@ impl Duplicates {
         let (number, acknowledges) = ((message.generation?, message.sequence?), (heard.generation, heard.sequence));
         evidence.add(Heartbeat { number, acknowledges, from }, now_ns).then(|| {
             let seen: String = evidence.addresses.iter().map(|address| format!(", from {address}")).collect();
-            let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the copy");
+            let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the clone");
             Finding::new(subject(name), text)
         })
     }
 }
 
-fn subject(node: &NodeName) -> String {
-    format!("the node name {node}")
+fn subject(node: &NodeName) -> FindingKey {
+    FindingKind::NodeName.of(node)
 }
 
 impl Heart {

@@ -95,7 +95,7 @@ impl Heart {
                 if !std::mem::replace(&mut self.ready, true)
                     && let Some(notifier) = &self.notifier
                 {
-                    let _ = notifier.say(&[Notice::Ready, Notice::Status("beating")]);
+                    let _ = notifier.say(&[Notice::Ready, Notice::Status("sending heartbeats")]);
                 }
             }
             ToHeart::Periods(periods) => self.observer.recall(&self.core, periods),
@@ -134,11 +134,11 @@ impl Heart {
                 Signal::HangUp => {
                     self.hands.log(
                         Level::Info,
-                        "SIGHUP: the keys are read anew; for ha.cf and haresources: systole reload".into(),
+                        "SIGHUP: reloading authkeys. To reload ha.cf and haresources, run: systole reload".into(),
                     );
                     self.read_keys();
                 }
-                _ => self.hands.log(Level::Info, "the debug level is set in ha.cf".into()),
+                _ => self.hands.log(Level::Info, "signal ignored: set the debug level in ha.cf".into()),
             }
         }
     }
@@ -158,7 +158,7 @@ impl Heart {
                 Ok(Some(KernelEvent::AddressAdded(_) | KernelEvent::AddressGone(_) | KernelEvent::RouteChanged)) => {}
                 Ok(None) => return,
                 Err(e) => {
-                    self.hands.log(Level::Error, format!("kernel events: {e}"));
+                    self.hands.log(Level::Error, format!("cannot read interface events from the kernel: {e}"));
                     return;
                 }
             }
@@ -168,7 +168,7 @@ impl Heart {
     /// The present state of all interfaces, at start and after lost events.
     pub(super) fn list_links(&mut self) {
         if let Err(why) = self.links.list(&self.bell) {
-            self.hands.log(Level::Error, why);
+            self.hands.log(Level::Error, format!("cannot list the interfaces: {why}"));
         }
     }
 
@@ -176,7 +176,7 @@ impl Heart {
         self.bell.quiet();
         match self.links.listed(&self.bell) {
             Ok(changes) => self.links_changed(changes),
-            Err(why) => self.hands.log(Level::Error, why),
+            Err(why) => self.hands.log(Level::Error, format!("cannot list the interfaces: {why}")),
         }
     }
 

@@ -12,7 +12,7 @@ impl Heart {
     pub(super) fn read_keys(&mut self) {
         let file = self.configuration.directory.join("authkeys");
         let state_dir = self.hands.state_dir().to_owned();
-        match Background::begin(Some(&self.bell), move || keys::of_node(&file, &state_dir)) {
+        match Background::begin(Some(&self.bell), move || Ok(keys::of_node(&file, &state_dir)?)) {
             Ok(reading) => self.new_keys = Some(reading),
             Err(why) => self.keys_read(Err(why)),
         }
@@ -26,9 +26,9 @@ impl Heart {
         }
     }
 
-    fn keys_read(&mut self, read: Result<OfNode, String>) {
-        let read = read.map(|OfNode { keys, protection, unkept }| {
-            unkept.into_iter().for_each(|why| self.hands.log(Level::Warn, why));
+    fn keys_read(&mut self, read: anyhow::Result<OfNode>) {
+        let read = read.map_err(|error| format!("{error:#}")).map(|OfNode { keys, protection, unkept }| {
+            unkept.into_iter().for_each(|why| self.hands.log(Level::Warn, why.to_string()));
             self.observer.use_keys(keys.in_use());
             self.session.use_keys(keys);
             protection
@@ -36,9 +36,9 @@ impl Heart {
         let (level, text) = match &read {
             Ok(protection) => {
                 let proves = protection.as_ref().map(|protection| protection.describe()).unwrap_or_default();
-                (Level::Info, format!("The keys were read anew: {proves}."))
+                (Level::Info, format!("Keys reloaded: {proves}."))
             }
-            Err(why) => (Level::Warn, format!("The keys stay as they are: {why}")),
+            Err(why) => (Level::Warn, format!("Cannot reload the keys, so the old ones stay in use: {why}")),
         };
         self.hands.log(level, text);
         self.hands.say(&ToHands::Keys { read });

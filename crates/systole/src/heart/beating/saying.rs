@@ -21,7 +21,7 @@ impl Heart {
         let load = self.load.line(wait::monotonic_ns());
         let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load, ttl: self.ttl() };
         if is_beat && let Err(why) = self.pings.send(self.session.keys(), stamp.sent_at_s, wait::monotonic_ns()) {
-            self.hands.log(Level::Warn, why);
+            self.hands.log(Level::Warn, format!("cannot open an ICMP socket, so all ping nodes count as dead: {why}"));
         }
         if is_beat {
             self.keeping.said(wait::monotonic_ns());

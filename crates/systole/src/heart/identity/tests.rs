@@ -37,5 +37,5 @@ fn a_directory_that_cannot_be_written_warns_and_goes_on() {
     std::fs::write(&file, b"").unwrap();
     let (_, warnings) = load(&file).unwrap();
     assert_eq!(warnings.len(), 1);
-    assert!(warnings[0].starts_with("cannot write to ") && warnings[0].contains("Free or mend it"), "{warnings:?}");
+    assert!(warnings[0].starts_with("cannot write to ") && warnings[0].contains("Free disk space"), "{warnings:?}");
 }

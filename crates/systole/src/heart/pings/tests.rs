@@ -78,6 +78,6 @@ fn an_answer_counts_when_it_is_what_was_sent_lately_to_that_host() {
 #[test]
 fn without_ping_nodes_no_socket_is_opened() {
     let mut pings = Pings::new(&[], &super::Fallback::Getent);
-    assert_eq!(pings.send(&Keys::crc_only(), 1, 1), Ok(()));
+    pings.send(&Keys::crc_only(), 1, 1).unwrap();
     assert!(pings.fd().is_none() && pings.receive(1).is_empty());
 }

@@ -28,10 +28,10 @@ fn damaged_lines_are_named_and_the_others_kept() {
     let bad = second.replace('7', "8");
     let (peers, damage) = parse(format!("{first}\n\n\u{fffd}\nalpha 1 2\n{bad}{second}").as_bytes());
     assert_eq!(peers, two());
-    assert_eq!(damage.as_deref(), Some("line 2, 3, 4, 5 not understood"));
+    assert_eq!(damage.as_deref(), Some("cannot parse line 2, 3, 4, 5"));
     let (peers, damage) = parse(&[b'\n'; 64]);
     assert_eq!(peers, Peers::new());
-    assert!(damage.unwrap().ends_with("9, 10, ... not understood"));
+    assert!(damage.unwrap().ends_with("9, 10, ..."));
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn any_damage_of_any_one_file_loses_nothing_but_what_the_file_alone_knew() {
                 assert_eq!(std::fs::read(&aside).unwrap(), bad, "{name}, {what}");
             }
             let quiet = start(dir.path(), 0);
-            assert_eq!(quiet.1, [""; 0], "{name}, {what}: mended");
+            assert_eq!(quiet.1, [""; 0], "{name}, {what}: repaired");
             assert!(quiet.0.generation > identity.generation);
             tried += 1;
         }
@@ -82,7 +82,7 @@ fn what_is_no_file_is_moved_aside() {
             }
             let (identity, warnings) = start(dir.path(), 0);
             assert_eq!((identity.uuid, identity.generation), (OLD, Generation(1001)), "{name}, {kind}: {warnings:?}");
-            assert!(warnings[0].contains("no plain file"), "{warnings:?}");
+            assert!(warnings[0].contains("not a regular file"), "{warnings:?}");
             assert!(path.is_file() && dir.path().join(format!("{name}.damaged")).exists(), "{name}, {kind}");
         }
     }

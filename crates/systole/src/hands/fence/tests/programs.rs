@@ -22,7 +22,7 @@ async fn fence_dummy_is_asked_and_switched_and_does_not_give_a_misspelt_password
     assert_eq!((device.off().await, fs::read_to_string(&file).unwrap()), (Ok(()), "off".into()));
     assert_eq!((device.on().await, fs::read_to_string(&file).unwrap()), (Ok(switch::ON_AGAIN), "on".into()));
     fs::write(&file, "neither").unwrap();
-    let why = device.off().await.unwrap_err();
+    let why = device.off().await.unwrap_err().to_string();
     assert!(why.contains("pasword=***") && !why.contains("hunter2"), "{why}");
 }
 
@@ -31,16 +31,16 @@ async fn an_agent_that_stumbles_or_says_yes_to_anything_has_switched_nothing_off
     let room = tempfile::tempdir().unwrap();
     let agent = room.path().join("fence_own");
     let device = switch(&format!("#@ fence beta {} password=hunter2", agent.display()));
-    assert!(device.look().await.unwrap_err().starts_with("there is no /"));
+    assert!(device.look().await.unwrap_err().to_string().starts_with("there is no /"));
     for (script, expected) in [
-        ("exit 0", "says that the node is on"),
+        ("exit 0", "reports that the node is on"),
         ("if if", "exit code 2"),
-        ("kill -9 $$", "killed by signal 9"),
+        ("kill -9 $$", "signal 9"),
         ("sed s/password=//; exit 1", "*** | action=off"),
         ("echo arguments: $# $(env | grep -c hunter2); exit 1", "arguments: 0 0"),
     ] {
         write_script(&agent, &format!("#!/bin/sh\n{script}\n"));
-        let why = device.off().await.unwrap_err();
+        let why = device.off().await.unwrap_err().to_string();
         assert!(why.contains(expected) && device.look().await != Ok(Power::Off), "{script}: {why}");
     }
 }
@@ -63,7 +63,7 @@ async fn an_agent_that_is_given_up_dies_with_its_children() {
 async fn a_node_that_was_cut_from_its_disk_is_not_let_in_again() {
     require_program("fence_brocade");
     // Only its description of itself is read: without an address it could reach nothing.
-    assert!(switch("#@ fence beta fence_brocade").on().await.unwrap().starts_with("stays cut off"));
+    assert!(switch("#@ fence beta fence_brocade").on().await.unwrap().starts_with("stays isolated"));
 }
 
 #[tokio::test]
@@ -73,14 +73,16 @@ async fn stonith_resets_only_a_node_that_its_plugin_lists() {
     let file = room.path().join("null");
     fs::write(&file, "# the rack\r\nalpha,BETA\r\n").unwrap();
     assert_eq!(switch(&format!("stonith null {}", file.display())).off().await, Ok(()));
-    assert_eq!(switch("stonith_host * null alpha").off().await, Err(switch::FOREIGN.into()));
-    assert!(switch("stonith_host * nul beta").off().await.unwrap_err().contains("no type nul"));
-    assert!(switch("stonith_host * null").look().await.unwrap_err().contains("parameters: hostlist"));
+    assert_eq!(switch("stonith_host * null alpha").off().await, Err(FenceError::UnknownNode));
+    assert!(
+        switch("stonith_host * nul beta").off().await.unwrap_err().to_string().contains("unknown stonith type nul")
+    );
+    assert!(switch("stonith_host * null").look().await.unwrap_err().to_string().contains("parameters: hostlist"));
 
     let mut node = Node::new("stonith_host * null alpha\nstonith_host * null beta", LONG);
     until("the first test", || node.fences.tested().told().len() == 1).await;
     assert_eq!(node.ask(true).await, Ok(()));
-    assert!(node.ask(false).await.unwrap_err().contains("cannot say"));
+    assert!(node.ask(false).await.unwrap_err().contains("cannot report the power state"));
     assert!(Node::new("stonith_host * null alpha", LONG).found().await.contains(switch::FOREIGN));
 }
 
@@ -123,7 +125,7 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
         assert_eq!(done(), "power 0\npower 1\n");
 
         let old = |host| switch(&format!("stonith_host * external/ipmi {host} 127.0.0.1 ha hunter2 lan"));
-        assert_eq!(old("alpha").off().await, Err(switch::FOREIGN.into()), "our own board");
+        assert_eq!(old("alpha").off().await, Err(FenceError::UnknownNode), "our own board");
         assert_eq!((old("beta").look().await, old("beta").off().await), (Ok(Power::Untold), Ok(())));
         assert_eq!(done(), "power 0\npower 1\nreset 1\n");
 
@@ -147,7 +149,7 @@ fn a_certificate_of_its_own_is_believed_only_where_the_line_names_it() {
         let _server = server.stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         until("its port", || fs::read_to_string("/proc/thread-self/net/tcp").unwrap().contains(":1151")).await;
         for (more, expected) in [
-            (String::new(), "name its certificate"),
+            (String::new(), "certificate with cacert="),
             (format!("cacert={}/ca", room.path().display()), "Ok(Off)"),
             (format!("pin=sha256//{}", String::from_utf8_lossy(&pin)), "Ok(Off)"),
             (format!("pin=sha256//{}=", "A".repeat(43)), "does not match"),

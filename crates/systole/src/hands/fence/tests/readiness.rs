@@ -1,6 +1,7 @@
 //! The evidence for a fence: its last switching test, and its status requests.
 
 use super::*;
+use crate::protocol::FindingKind;
 use crate::state::fences::record;
 use systole_core::readiness::{Health, SwitchTest};
 
@@ -18,7 +19,7 @@ async fn a_device_that_has_failed_its_test_is_not_used_until_it_passes_one() {
     assert_eq!(plug.lock().switched(), [""; 0]);
 
     record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Passed).unwrap();
-    node.next(|report| (report == Report::Mended("the fence of beta".into())).then_some(())).await;
+    node.next(|report| (report == Report::Mended(FindingKind::Fence.of("beta"))).then_some(())).await;
     assert!(Fencing::is_tested(&node.fences.tested().told()));
     assert_eq!(node.ask(true).await, Ok(()));
 }
@@ -36,7 +37,7 @@ async fn a_fence_for_a_misspelt_node_is_a_finding() {
     let _fences =
         Fences::start(&with("#@ fence btea fence_apc ip=192.0.2.9"), Path::new("/nonexistent"), &asker, &reporter);
     assert!(
-        matches!(reports.try_recv(), Ok(Report::Found(finding)) if finding.text.contains("line 3 of ha.cf is for no node"))
+        matches!(reports.try_recv(), Ok(Report::Found(finding)) if finding.text.contains("line 3 of ha.cf names no node"))
     );
 }
 

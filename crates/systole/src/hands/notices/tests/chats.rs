@@ -102,12 +102,24 @@ async fn every_service_shows_a_notice_as_it_was_written_however_long_it_is() {
 #[tokio::test]
 async fn a_refusal_is_passed_on_in_the_words_of_the_service_unless_they_hold_the_secret() {
     for (format, answer, why) in [
-        (HookFormat::Slack, "410 Gone\r\n\r\nchannel_is_archived", "it answers 410 (channel_is_archived)"),
-        (HookFormat::Telegram, "400 No\r\n\r\n{\"description\":\"chat not found\"}", "it answers 400 (chat not found)"),
-        (HookFormat::Mattermost, "400 No\r\n\r\n{\"message\":\"no webhook the-secret\"}", "it answers 400"),
+        (
+            HookFormat::Slack,
+            "410 Gone\r\n\r\nchannel_is_archived",
+            "the webhook returned HTTP 410 (channel_is_archived)",
+        ),
+        (
+            HookFormat::Telegram,
+            "400 No\r\n\r\n{\"description\":\"chat not found\"}",
+            "the webhook returned HTTP 400 (chat not found)",
+        ),
+        (
+            HookFormat::Mattermost,
+            "400 No\r\n\r\n{\"message\":\"no webhook the-secret\"}",
+            "the webhook returned HTTP 400",
+        ),
     ] {
         let (hook, _calls) = server(move |_| Some(answer)).await;
-        assert_eq!(Curl::default().post(&Hook { format, ..hook }, &outage(1)).await, Err(why.to_owned()));
+        assert_eq!(Curl::default().post(&Hook { format, ..hook }, &outage(1)).await.unwrap_err().to_string(), why);
     }
 }
 
@@ -120,7 +132,7 @@ async fn the_proxy_of_the_unit_is_used_unless_no_proxy_names_the_host() {
     let curl = |spared: &str| {
         Curl::new([("https_proxy", proxy.server.as_str()), ("no_proxy", spared)].map(|(a, b)| (a.into(), b.into())))
     };
-    assert!(curl("").look(&hook).await.unwrap_err().contains("403"));
+    assert!(curl("").look(&hook).await.unwrap_err().to_string().contains("403"));
     assert!(calls.recv().await.unwrap().head.starts_with(&format!("CONNECT {at} ")));
     let direct = curl("127.0.0.1");
     tokio::select! {

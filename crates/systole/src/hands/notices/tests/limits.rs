@@ -1,6 +1,7 @@
 //! A long night: what the limits must not hold back, and what they must not make of old details.
 
 use super::*;
+use crate::protocol::FindingKind;
 
 fn death(node: &str) -> Event {
     Event::PeerDead { node: name(node), silent_ms: 3000 }
@@ -35,7 +36,7 @@ async fn a_split_brain_is_told_whatever_was_told_of_its_group_by_either_node() {
     alpha.told(Event::BothHold { group: GroupId::of_key(KEY), key: KEY.into(), node: name("beta"), we_keep: false });
     beta.told(group(GroupChange::Acquired, ""));
     pass(MINUTE, &mut alpha, &mut beta).await;
-    assert_eq!(alpha.titles(), ["shop ran on both machines: compare the data"]);
+    assert_eq!(alpha.titles(), ["split brain: shop ran on both nodes; compare the data"]);
     assert_eq!(beta.titles(), ["shop: runs on beta"]);
 }
 
@@ -79,7 +80,7 @@ async fn details_of_an_earlier_event_make_no_second_notice_of_an_outage() {
     beta.told(silent("alpha", "eth0"));
     pass(MINUTE, &mut alpha, &mut beta).await;
     beta.told(Event::LinkUp { node: name("alpha"), link: LinkName("eth0".into()) });
-    beta.notices.told(0, Fact::Found(Finding::new("the disk", "the disk is full")));
+    beta.notices.told(0, Fact::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 2);
     in_vain(MINUTE, &mut alpha, &mut beta).await;

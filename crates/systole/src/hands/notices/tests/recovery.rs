@@ -14,7 +14,10 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
     };
     for (event, expected) in [
         (rule(Rule::Majority), None),
-        (health(Health::Failed), Some("the witness pi does not count: it does not answer")),
+        (
+            health(Health::Failed),
+            Some("failover is at risk, because the witness pi is not working: it does not answer"),
+        ),
         (rule(Rule::Pair), None),
         (rule(Rule::Majority), None),
         (health(Health::Healthy), Some("the witness pi works again")),
@@ -28,6 +31,18 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
     beta.told(health(Health::Failed));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn finding_links_to_troubleshooting_by_kind_and_its_resolution_does_not() {
+    let mut alpha = node("alpha");
+    let finding = Finding { group: Some(KEY.into()), ..Finding::new(FindingKind::Replica.of(KEY), "any wording") };
+    alpha.notices.told(0, Fact::Found(finding.clone()));
+    assert_eq!(links(&alpha.heard.recv().await.unwrap()), ["a-replica-is-not-in-sync"]);
+    alpha.notices.told(1, Fact::Mended(finding));
+    let notice = alpha.heard.recv().await.unwrap();
+    assert_eq!(notice.title, "alpha: Resolved: replica (shop)");
+    assert!(links(&notice).is_empty(), "{}", notice.text);
 }
 
 #[tokio::test(start_paused = true)]

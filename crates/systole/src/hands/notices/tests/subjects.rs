@@ -10,7 +10,7 @@ async fn a_takeover_of_fifty_groups_keeps_its_cause_and_its_count() {
     beta.told(Event::PeerDead { node: name("alpha"), silent_ms: 3000 });
     for change in [GroupChange::Acquiring, GroupChange::Acquired] {
         for key in (0..50).map(|at| format!("g{at}")) {
-            beta.told(Event::Group { group: GroupId::of_key(&key), key, change, why: String::new() });
+            beta.told(Event::Group { group: GroupId::of_key(&key), key, change, why: String::new(), cause: None });
         }
     }
     let notice = beta.heard.recv().await.unwrap();
@@ -39,7 +39,7 @@ async fn a_dead_node_whose_address_answers_is_urgent() {
     alpha.told(Event::PeerDead { node: name("beta"), silent_ms: 3000 });
     alpha.told(Event::AlsoAnswers { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
     let notice = alpha.heard.recv().await.unwrap();
-    assert_eq!((notice.title.as_str(), notice.urgent), ("two machines answer for 192.168.1.236", true));
+    assert_eq!((notice.title.as_str(), notice.urgent), ("address conflict: two hosts answer for 192.168.1.236", true));
 }
 
 #[tokio::test(start_paused = true)]
@@ -47,9 +47,9 @@ async fn a_trouble_that_is_over_is_not_the_subject() {
     let deaf = |deaf| Event::PeerDeaf { node: name("beta"), deaf };
     let (left, back) = (Event::PeerLeft { node: name("beta") }, NodeState::Active);
     for (events, title) in [
-        (vec![deaf(true), deaf(false)], "beta hears us again"),
-        (vec![deaf(true), deaf(false), deaf(true)], "beta does not hear us"),
-        (vec![deaf(true), deaf(false), silent("beta", "eth0")], "beta is not heard over eth0"),
+        (vec![deaf(true), deaf(false)], "beta receives heartbeats from alpha again"),
+        (vec![deaf(true), deaf(false), deaf(true)], "beta does not receive heartbeats from alpha"),
+        (vec![deaf(true), deaf(false), silent("beta", "eth0")], "link eth0 to beta is down"),
         (vec![left, Event::PeerState { node: name("beta"), state: back }], "beta is back"),
     ] {
         let mut alpha = node("alpha");

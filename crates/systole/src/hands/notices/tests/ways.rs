@@ -69,7 +69,7 @@ fn served(way: Way) -> (Sender<Arc<Notice>>, UnboundedReceiver<Report>, watch::S
 async fn reported(reports: &mut UnboundedReceiver<Report>) -> String {
     match tokio::time::timeout(LONG, reports.recv()).await.unwrap().unwrap() {
         Report::Note { text, .. } | Report::Found(Finding { text, .. }) => text,
-        Report::Mended(about) => format!("mended: {about}"),
+        Report::Mended(about) => format!("resolved: {about}"),
         other => panic!("{other:?}"),
     }
 }
@@ -89,7 +89,7 @@ async fn a_web_hook_that_refuses_is_called_again_and_one_that_hangs_delays_nobod
         assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["title"], title);
     }
     let text = reported(&mut log).await;
-    assert!(text.contains("tried again") && text.contains("500") && !text.contains("the-secret"), "{text}");
+    assert!(text.contains("will retry") && text.contains("500") && !text.contains("the-secret"), "{text}");
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
     let (queue, mut log, _end) = served(moved);
     queue.send(notice("shop is down")).await.unwrap();
     let mut told = Vec::new();
-    while !told.iter().any(|text: &String| text.contains("given up")) {
+    while !told.iter().any(|text: &String| text.contains("giving up")) {
         told.push(reported(&mut log).await);
     }
     assert!(
@@ -107,10 +107,15 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
         "{told:?}"
     );
     assert!(told.iter().all(|text| !text.contains("secret")), "{told:?}");
-    assert!(told[1].starts_with("notices do not reach http://127.0.0.1"), "{told:?}");
-    while !reported(&mut log).await.starts_with("mended: notices to http://127.0.0.1") {}
+    assert!(told[1].starts_with("notifications do not reach http://127.0.0.1"), "{told:?}");
+    while !reported(&mut log).await.starts_with("resolved: notifications to http://127.0.0.1") {}
     let last = std::iter::from_fn(|| got.try_recv().ok()).last().unwrap().body;
-    assert!(last.contains("1 earlier notice did not reach you") && last.contains("shop is down"), "{last}");
+    assert!(
+        last.contains("1 earlier notification could not be delivered")
+            && last.contains("#notifications-do-not-arrive")
+            && last.contains("shop is down"),
+        "{last}"
+    );
 }
 
 #[tokio::test]
@@ -121,7 +126,7 @@ async fn a_probe_asks_the_server_and_leaves_the_hook_alone() {
     let deaf = tokio::net::TcpSocket::new_v4().unwrap();
     deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let hook = Hook { server: format!("http://{}", deaf.local_addr().unwrap()), ..hook };
-    let why = Curl::default().look(&hook).await.unwrap_err();
+    let why = Curl::default().look(&hook).await.unwrap_err().to_string();
     assert!(why.contains("onnect") && !why.contains("the-secret"), "{why}");
 }
 
@@ -150,7 +155,7 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
     );
     assert!(all[1].why.is_none() && all[1].to.ends_with("rc.d/notice"), "{all:?}");
     let told = std::fs::read_to_string(dir.path().join("told")).unwrap();
-    assert!(told.starts_with("notice|alpha: a test of the notices"), "{told}");
+    assert!(told.starts_with("notice|alpha: test notification"), "{told}");
 
     // The end tries once more, says what is lost, and waits for nobody.
     let (reports, mut log) = unbounded_channel();
@@ -160,6 +165,6 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
     notices.told(0, Event::PeerDead { node: name("beta"), silent_ms: 1 }.into());
     notices.close(LONG).await;
     let text = reported(&mut log).await;
-    assert!(text.contains("beta is dead") && text.contains("given up"), "{text}");
+    assert!(text.contains("beta is dead") && text.contains("giving up"), "{text}");
     assert!(std::fs::read_to_string(dir.path().join("told")).unwrap().contains("beta is dead"));
 }
