@@ -1,5 +1,6 @@
-//! Groups whose data have a copy on both nodes: what this node knows of each (decision 43).
-//! Not here: the words (right.rs). Without such a group nothing here ever changes.
+//! This node's state for each group with replicated data (decision 43).
+//!
+//! See right.rs for the write grant and the other types that the nodes exchange.
 
 mod asking;
 mod comparing;
@@ -20,40 +21,42 @@ use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 use standing::Standing;
 
-/// One copy on this node.
+/// The local side of one replicated data set, whether it is currently the primary or the replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Replica {
     settings: CopySettings,
     standing: Standing,
-    /// When its record changed last.
+    /// When the persisted grant record last changed.
     changed: Moment,
-    /// The newest line of a witness, with its mark.
+    /// The witness's identity and the latest term that it has reported.
     answer: Option<(u32, Line)>,
-    /// The question to a folder is under way, or may be put again then.
+    /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
     folder: Option<Moment>,
-    /// Nothing while hands has not been told.
+    /// The latest instruction to the hands process. `None` until one has been sent.
     steer: Option<Steer>,
     serials: u64,
     seen: Seen,
-    /// Handlers of the copy that wait for the right, each until its moment.
+    /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
+    /// deadlines.
     handlers: Vec<(AskId, Moment)>,
-    /// What a person has said with the takeover that is under way.
+    /// The operator's override, while a forced takeover is in progress.
     leave: Option<Leave>,
-    /// People were told that it goes on alone.
+    /// Whether the switch to standalone has been reported.
     told_alone: bool,
-    /// This incarnation has seen it as the primary or in sync, so a power cut cannot have shortened its log unnoticed.
+    /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
+    /// the log unnoticed.
     #[serde(default)]
     verified: bool,
-    /// Since when both nodes report on their data while neither holds the group.
+    /// When the nodes began to compare their data. Set only while neither holds the group.
     #[serde(default)]
     comparing_since: Option<Moment>,
 }
 
-/// What hands has reported.
+/// The state of the local replica, as last reported by the hands process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Seen {
     writes: bool,
-    /// With the serial of the steer after which it was found.
+    /// The sync state, with the serial number of the instruction after which it was observed.
     fit: Option<(u64, Fit)>,
     trouble: Option<String>,
     #[serde(default)]
@@ -65,16 +68,18 @@ struct Seen {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Leave {
-    /// The other machine is off.
+    /// The operator confirms that the peer is powered off.
     Off,
-    /// Whatever it has confirmed alone may be lost.
+    /// The operator accepts losing any writes that the peer committed standalone.
     Loss,
 }
 
-/// The records on their way to the disk. Meanwhile no writer starts or goes on alone, and no other record is made.
+/// Progress of persisting the grant records. Until they are written, no primary starts or goes standalone, and the
+/// records do not change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) enum Shelf {
-    /// The hands of an earlier life may have written after this life had read, so they are written once more.
+    /// The state at startup. The previous hands process may have written the records after this daemon read them, so
+    /// they are written again.
     #[default]
     Unconfirmed,
     Writing(Records),
@@ -145,18 +150,19 @@ impl Replica {
         self.standing.record.line
     }
 
-    /// What that peer said last, dead or alive.
+    /// The grant state in the peer's last heartbeat, even if the peer is dead.
     fn last_word(&self, peer: &Peer) -> Option<CopyWord> {
         let beat = peer.life.beat.as_ref()?;
         beat.copies.iter().find(|word| word.copy == self.settings.id && word.line.number < Line::NUMBER_MAX).copied()
     }
 
-    /// Its word, while it is alive and has shown that it is no recording.
+    /// The peer's grant state, if the peer is alive and its heartbeats are proven not to be replayed.
     fn word_of(&self, peer: &Peer) -> Option<CopyWord> {
-        self.last_word(peer).filter(|_| peer.is_alive() && peer.life.proof.given)
+        if peer.is_alive() && peer.life.proof.given { self.last_word(peer) } else { None }
     }
 
-    /// `alone=yes` beside a node that knows no rights: an earlier version, or a Heartbeat.
+    /// Whether write grants are bypassed: `alone=yes` is set and the peer (an older version or Heartbeat) does not
+    /// support them.
     fn is_unruled(&self, peer: &Peer) -> bool {
         let speaks = peer.is_old() || peer.is_alive() && peer.life.beat.is_some();
         self.settings.risk && speaks && self.last_word(peer).is_none()

@@ -1,26 +1,27 @@
-//! The time of an early verdict, as arithmetic: what is known of a peer's gaps goes in, a time comes out.
-//! Not here: whether a verdict may come early at all (peer/verdict.rs), and measuring (gaps.rs).
+//! Computes the timeouts of fast failure detection from the observed gaps between a peer's heartbeats.
+//!
+//! See peer/verdict.rs for when they apply, and peer/gaps.rs for the measurements.
 
 use crate::time::ms;
 use crate::timing::Timing;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// `#@ fastdead`: may a verdict come before deadtime?
+/// `#@ fastdead`: whether a peer may be declared dead before deadtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FastDead {
-    /// Always at deadtime.
+    /// Always wait for deadtime.
     Off,
-    /// As early as what was observed allows, and never below a floor that a virtual machine needs.
+    /// Derive the timeout from observed heartbeat gaps, with a minimum that suits virtual machines.
     #[default]
     Auto,
-    /// The same with a floor of the owner's own.
+    /// Like `Auto`, with a configured minimum.
     AtLeast(Duration),
 }
 
 impl FastDead {
-    /// The least silence that the owner asks for; nothing where only deadtime counts.
+    /// The configured minimum timeout. `None` if fast failure detection is off.
     pub(crate) fn floor(self) -> Option<Duration> {
         match self {
             FastDead::Off => None,
@@ -30,59 +31,59 @@ impl FastDead {
     }
 }
 
-/// The floor of `auto`, and a lower one for the fastest beats, which only quick machines keep up.
+/// The minimum timeout of `auto`. A very short keepalive implies fast hardware and gets `FLOOR_FAST`.
 const FLOOR: Duration = Duration::from_millis(800);
 const FLOOR_FAST: Duration = Duration::from_millis(250);
 const FAST_KEEPALIVE: Duration = Duration::from_millis(50);
-/// Before a day was observed nobody knows what is usual.
+/// Heartbeat gaps must be observed for a day before a timeout is derived from them.
 pub(crate) const LEARNT_S: u64 = 24 * 3600;
-/// The pause between two questions to a silent node.
+/// The interval between heartbeat requests to a silent peer.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_millis(20);
-/// The time for the answer to the first question, with each floor; of an own one it gets a third. On a network that
-/// is slow for a moment three questions within 60 ms are as good as none, and one lost beat would be a verdict.
+/// How long a peer has to answer the first heartbeat request; with a configured minimum timeout, a third of that. Three
+/// requests in 60 ms are not enough: on a briefly congested network, one lost heartbeat would cause a failover.
 const ANSWER: Duration = Duration::from_millis(500);
 const ANSWER_FAST: Duration = Duration::from_millis(150);
-/// Questions to a closed port go on for this long before that means anything.
+/// How long a peer's port must stay closed before its daemon counts as dead.
 const REFUSED: Duration = Duration::from_millis(100);
-/// How long a suspected machine is examined. Its kernel answers within a millisecond whatever its daemon does, and
-/// one question in ten may be lost.
+/// The duration of a host check. A kernel answers within a millisecond even if its daemon hangs, but one probe in ten
+/// may be lost.
 pub(crate) const EXAMINED: Duration = Duration::from_millis(200);
-/// Without a witness, a peer must miss this many beats.
+/// The number of heartbeats that a peer must miss if no neighbour confirms that our network works.
 const UNWITNESSED: u32 = 3;
 const PROBES_MIN: u32 = 3;
 const PROBES_MAX: u32 = 250;
-/// A verdict against a living node by lost frames alone: once in a hundred years.
+/// The target rate of false failovers caused by packet loss alone is one per century.
 const CENTURY_S: f64 = 100.0 * 365.25 * 24.0 * 3600.0;
 
-/// What is known of a peer's silences.
+/// Statistics on the gaps between a peer's heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Observed {
-    /// The longest silence that it survived in the last seven days.
+    /// The longest heartbeat gap of the last seven days that was not a failure.
     pub worst_ms: u64,
-    /// For how long of these it was watched, in seconds.
+    /// How many seconds of the last seven days the peer was observed.
     pub for_s: u64,
-    /// The longest gap of its pulse that it survived in these days.
+    /// The longest gap in host probe replies of the last seven days that was not a failure.
     #[serde(default)]
     pub pulse_ms: u64,
 }
 
 impl Timing {
-    /// From this silence on a node is suspected, and asked.
+    /// The heartbeat gap after which a peer is suspected and is asked for a heartbeat.
     pub(crate) fn suspicion(&self) -> Duration {
         self.keepalive() + self.keepalive() / 4 + Duration::from_millis(5)
     }
 
-    /// How long a node is silent at least whose machine says that no daemon runs there.
+    /// The timeout for a peer whose kernel reports that the heartbeat port is closed.
     pub(crate) fn refused_verdict(&self) -> Duration {
         self.suspicion() + REFUSED
     }
 
-    /// How long a node is silent at least whose cable went dead while nobody else was there to be asked.
+    /// The timeout for a peer whose direct link lost carrier, if no neighbour confirms that our network works.
     pub(crate) fn unwitnessed_verdict(&self) -> Duration {
         self.keepalive().saturating_mul(UNWITNESSED)
     }
 
-    /// The early verdict time; nothing while there is none below deadtime. `loss`: share of frames that do not come.
+    /// The adaptive failure timeout, or `None` if there is none shorter than deadtime. `loss` is the packet loss ratio.
     pub fn early_verdict(&self, observed: Observed, loss: f64) -> Option<Duration> {
         let (floor, answer) = match self.fastdead() {
             FastDead::Auto if self.keepalive() <= FAST_KEEPALIVE => (FLOOR_FAST, ANSWER_FAST),
@@ -93,20 +94,20 @@ impl Timing {
             return None;
         }
         let asked = self.suspicion() + answer.max(PROBE_PAUSE * self.probes(loss));
-        // A stall that begins just before a beat shows as a gap of a keepalive and the stall: twice that stall survives.
+        // A gap can be one keepalive plus a stall. Tolerate twice the longest stall observed.
         let worst = Duration::from_millis(observed.worst_ms);
         let twice = self.keepalive() + worst.saturating_sub(self.keepalive()) * 2;
         let early = floor.max(asked).max(twice);
         (early < self.deadtime()).then_some(early)
     }
 
-    /// This many questions in a row get no answer by loss alone less than once in a hundred years.
+    /// How many consecutive requests must go unanswered for packet loss to be the cause less than once per century.
     pub(crate) fn probes(&self, loss: f64) -> u32 {
         let come = (1.0 - loss.clamp(0.0, 1.0)) * (1.0 - loss.clamp(0.0, 1.0));
         let wanted = self.keepalive().as_secs_f64() / CENTURY_S;
         let mut chance = 1.0;
         for count in 1..PROBES_MAX {
-            // Products only: the same on every machine.
+            // Multiply instead of using logarithms, so that every platform computes the same result.
             chance *= 1.0 - come;
             if chance <= wanted && count >= PROBES_MIN {
                 return count;
@@ -115,7 +116,7 @@ impl Timing {
         PROBES_MAX
     }
 
-    /// What `deadtime` should rather be, when the one of the files is far from what was observed.
+    /// Suggests a `deadtime` if the configured one is much too short or too long for the observed gaps.
     pub fn better_deadtime(&self, observed: Observed) -> Option<Duration> {
         if observed.for_s < LEARNT_S {
             return None;

@@ -1,5 +1,7 @@
-//! When a silent node is switched off, and for how long that counts. Nothing is taken from a node with a fence before it is off.
-//! Not here: the devices (hands), all other grounds (group/safety.rs).
+//! Decides when to fence an unreachable node. No group fails over from a node with a fence device until that node is
+//! off.
+//!
+//! The hands process operates the devices. See group/safety.rs for the other conditions of a failover.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -13,15 +15,16 @@ use crate::readiness::{Check, Health, Safeguard};
 use crate::time::ms;
 use std::time::Duration;
 
-/// Of two nodes that would shoot each other, one waits this long.
+/// When two nodes would fence each other, one of them waits this long.
 const SECOND: Duration = Duration::from_secs(5);
-/// Between two tries of a device that failed.
+/// The delay before a failed fence device is tried again.
 const AGAIN: Duration = Duration::from_secs(5);
-/// A machine that comes back and falls silent again is not shot in a loop. Meanwhile the device is only asked.
+/// The minimum interval between two fencings of a node, to prevent a reboot loop. In between, its power state is only
+/// queried.
 const ONE_SHOT_IN: Duration = Duration::from_secs(600);
 
 impl Cluster {
-    /// May a group without a copy be taken from that silent node?
+    /// Checks that an unreachable node is off, if it has a fence device. Applies to groups without a replica.
     pub(crate) fn is_fenced(&self, silent: &NodeName) -> Result<(), Doubt> {
         match self.peers.get(silent).filter(|_| self.settings.fenced.contains(silent)) {
             Some(peer) if !peer.fencing.is_off() => {
@@ -31,26 +34,32 @@ impl Cluster {
         }
     }
 
-    /// Why it is not off; nothing while that takes its usual course.
+    /// Explains why the peer has not been fenced. `None` while fencing proceeds normally.
     pub(crate) fn unfenced(&self, peer: &Peer) -> Option<String> {
         let why = match &peer.fencing.attempt {
             Attempt::Failed { why, .. } if self.was_just_shot(peer) => {
-                format!("it is shot once in ten minutes, and {why}")
+                format!("a node is fenced at most once in 10 minutes, and {why}")
             }
             Attempt::Failed { why, .. } => why.clone(),
-            _ if !self.may_shoot(peer) => "a node that has not heard it since its own start shoots nobody".to_owned(),
+            _ if !self.may_shoot(peer) => {
+                "this node does not fence a peer that it has had no contact with since startup".to_owned()
+            }
             _ => return None,
         };
         let name = &peer.name;
-        Some(format!("{name} is silent, and not known to be off: {why}; if it is off for certain: {TakeoverNow}"))
+        Some(format!(
+            "{name} is unreachable and has not been fenced: {why}; if you are sure that it is off, run: \
+             {TakeoverNow}"
+        ))
     }
 
-    /// A person says that the silent nodes are off.
+    /// Records an operator's confirmation that all unreachable nodes are off.
     pub(crate) fn vouch_off(&mut self) {
         self.peers.values_mut().filter(|peer| !peer.is_alive()).for_each(|peer| peer.fencing.attempt = Attempt::Off);
     }
 
-    /// A machine that was shot boots into the same split, and would shoot back.
+    /// Fencing requires earlier contact or a quorum. Otherwise a fenced node would boot into the same partition and
+    /// fence the survivor.
     fn may_shoot(&self, peer: &Peer) -> bool {
         peer.heard.last.is_some() || self.is_seconded(peer)
     }
@@ -77,21 +86,22 @@ impl Cluster {
         })
     }
 
-    /// Allows the peers that are back to be fenced again at once. Returns for how many that was not allowed.
+    /// Lifts the fencing rate limit for all live peers. Returns how many were rate-limited.
     pub(crate) fn reset_fence_limits(&mut self) -> usize {
         let limited = self.fence_limit_checks().count();
         self.peers.values_mut().filter(|peer| peer.is_alive()).for_each(|peer| peer.fencing.shot = None);
         limited
     }
 
-    /// A holder shoots at once; of two holders, the first in the alphabet. With a third voice only one of them gets so far.
+    /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
+    /// a quorum, only one node gets this far.
     fn shoots_first(&self, peer: &Peer) -> bool {
         let holds = self.groups.iter().any(|group| group.here().runs());
         let held = peer.life.beat.as_ref().is_some_and(|beat| beat.claims.iter().any(|claim| claim.state.runs()));
         self.is_seconded(peer) || holds && (!held || self.settings.me < peer.name)
     }
 
-    /// This node serves a group for which the other one would switch it off, and no third voice would hold that back.
+    /// Whether the peer would fence this node to take over an active group, with no quorum to prevent it.
     pub(crate) fn is_exposed_to(&self, peer: &Peer) -> bool {
         let serves = |index: usize| self.groups[index].hold().is_some() && self.fitness(index) != Fitness::NoCarrier;
         let both = [&self.settings.me, &peer.name].into_iter().all(|node| self.settings.fenced.contains(node));
@@ -104,14 +114,14 @@ impl Cluster {
                 || matches!(safety::examine(self, index), Err(Doubt::Unfenced { silent, .. }) if silent == peer.name);
             self.groups[index].here() == ClaimState::Want && unfenced() || self.right_awaits_fence(index)
         };
-        // No sign is reason enough to switch a machine off.
+        // Always wait for deadtime: fast failure detection is not certain enough to power a node off.
         let silent = peer.is_gone() && self.clock.due(peer.heard.silence.reaches(self.deadtime()));
-        // A machine that still answers hears this one answer too, and shoots nobody.
+        // There is no fence race while host probes succeed: the peer's probes then succeed too, so it does not fence.
         let races = || peer.pulse.stop.is_some_and(|stop| stop.over.is_none()) && self.is_exposed_to(peer);
         silent && !peer.fencing.is_off() && self.may_shoot(peer) && (races() || (0..self.groups.len()).any(waits))
     }
 
-    /// After the groups and their copies are settled.
+    /// Starts the fence requests that are due. Must run after groups and replicas are reconciled.
     pub(crate) fn settle_fences(&mut self) {
         if !self.life.hands.up || self.clock.stalls.draining {
             return;

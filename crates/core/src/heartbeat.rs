@@ -1,5 +1,7 @@
-//! What was agreed with a Heartbeat peer: its two-bit resource protocol as a state machine. Here is the book-keeping of
-//! one peer. Not here: groups, jobs and clocks (protocol.rs asks and tells).
+//! The state machine of the resource protocol used with a legacy peer (Linux-HA Heartbeat).
+//!
+//! Heartbeat moves groups in two sets, called halves here: the groups whose home is this node, and all others. See
+//! heartbeat/protocol.rs for how this state drives the groups.
 
 mod halves;
 mod heard;
@@ -22,101 +24,103 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long Heartbeat waits before it takes what nobody claims, and for the answer to a standby request (7.2).
+/// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// How often a node that found its half held introduces itself again.
+/// How many times `starting` is repeated while the peer holds this node's home groups.
 const INTRODUCTIONS: u8 = 3;
 
-/// How far we have come in joining (8.2).
+/// This node's progress in joining a legacy peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Phase {
-    /// Nothing said yet.
+    /// No resource message has been sent yet.
     #[default]
     Joining,
-    /// `starting` is said; nobody told us yet what he holds.
+    /// `starting` has been sent, and the peer has not yet reported what it holds.
     Starting { since: Moment },
-    /// Somebody told.
+    /// The peer has reported what it holds.
     Received { since: Moment },
-    /// Our own half is settled, by taking it or by finding it held.
+    /// This node has taken its home groups, or found that the peer holds them.
     Stable,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Old {
     phase: Phase,
-    /// What the peer says it holds.
+    /// The groups that the peer reports holding.
     claimed: Halves,
-    /// It says that its own half is settled.
+    /// Whether the peer reports that its resources are stable.
     stable: bool,
-    /// It gives everything up and goes.
+    /// Whether the peer is releasing everything to shut down.
     leaving: bool,
     handover: Handover,
-    /// What we should hold, as agreed.
+    /// The groups that the protocol assigns to this node.
     right: Halves,
-    /// The part of it that the peer released to us.
+    /// The subset of `right` that the peer handed over.
     received: Halves,
-    /// The peer's half came to us because it was gone, so it goes back (8.2 e).
+    /// Whether this node took the peer's home groups in a failover, so that a failback is due.
     due: bool,
-    /// Our half went there because we could not run it, so we ask for it when we can.
+    /// Whether the peer has our home groups because this node could not run them. They are requested back once it can.
     lent: bool,
-    /// Since when every group of our own could run here; looked at only while it is lent.
+    /// Since when this node could run all its home groups. Used only while `lent` is set.
     own_fit_since: Option<Moment>,
-    /// Not again before: what was asked for in vain is not asked for at every moment.
+    /// The earliest time of the next automatic handover, which rate-limits unanswered requests.
     pause_until: Option<Moment>,
-    /// Offers in a row that nobody answered.
+    /// The number of consecutive standby requests that went unanswered.
     unanswered: u32,
-    /// `hb_takeover` is said, and not answered yet.
+    /// When an `hb_takeover` request was sent that is still unanswered.
     requested: Option<Moment>,
-    /// How often we may still introduce ourselves anew while the peer keeps our half, and when next: it drops our
-    /// `starting` when that comes in the middle of its takeover, and then never thinks of giving anything back.
+    /// The remaining repeats of `starting`, and the time of the next. Heartbeat ignores a `starting` that arrives
+    /// during its takeover, and would then never fail back.
     introduce: Option<(u8, Moment)>,
     /// Since when we are known to reach fewer ping nodes than the peer.
     poor_since: Option<Moment>,
-    /// That we give everything up was said.
+    /// Whether the shutdown has been announced to the peer.
     farewell_said: bool,
-    /// Legacy mode: where each group stands.
+    /// The state of each group under `auto_failback legacy`.
     single: BTreeMap<GroupId, Single>,
     was_gone: bool,
     healing_until: Option<Moment>,
-    /// The life of the peer that all this is about.
+    /// The incarnation of the peer that this state refers to.
     life: Option<Generation>,
-    /// Number of the newest report; an older one that was sent again must not set it back.
+    /// The sequence number of the latest resource report, so that a retransmitted older one is ignored.
     newest_report: Sequence,
 }
 
-/// One group in legacy mode (8.5), where nothing but single groups is ever asked for.
+/// The state of one group under `auto_failback legacy`, where groups are requested individually.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Single {
-    /// We asked for it and wait.
+    /// This node has requested the group and awaits the reply.
     Asked { at: Moment },
-    /// It is ours.
+    /// This node may run the group.
     Granted,
-    /// The peer wants it; once nothing runs here any more we say so.
+    /// The peer has requested the group. The reply is sent once it has stopped here.
     Wanted { we_own: bool },
 }
 
 impl Old {
-    /// A peer that is there while we begin, or that changed its program while we hold `right`.
+    /// The initial state. `right` is what this node already holds, as when the peer was switched from Systole to
+    /// Heartbeat.
     pub(crate) fn joining(right: Halves) -> Old {
         let phase = if right.is_empty() { Phase::Joining } else { Phase::Stable };
         Old { phase, right, due: right.theirs, ..Old::default() }
     }
 
-    /// The peer is dead or has left: everything is ours, and whatever was under way is over (8.3).
+    /// Assigns all groups to this node and cancels any handover, because the peer is dead or has shut down.
     pub(crate) fn gone(&mut self) {
         *self = Old { due: true, life: self.life, was_gone: true, ..Old::joining(Halves::ALL) };
     }
 
-    /// The life that the peer lives now. In a new one that came without a death it holds nothing but what it has told
-    /// of since. One that was dead to us and goes on in its old life was only out of reach: what we did not take meanwhile,
-    /// because its address went on answering, it has still. `taken` are the halves that we have
-    /// taken, or of which there is nothing.
+    /// Records the peer's current incarnation.
+    ///
+    /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
+    /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept
+    /// answering ARP probes). `taken` contains the halves that this node took or that are empty.
     pub(crate) fn lives(&mut self, life: Option<Generation>, heal: Moment, taken: Halves) {
         if self.life.is_some() && self.life != life {
             *self = Old { due: self.due, lent: self.lent, ..Old::joining(self.right) };
         } else if self.was_gone && life.is_some() && self.life == life {
             self.healing_until = Some(heal);
-            // One that had not missed us gives nothing up, and nobody has asked it what it holds.
+            // A peer that never declared us dead releases nothing. Send `starting` to learn what it holds.
             self.introduce = Some((INTRODUCTIONS, heal));
             self.right = self.right.and(taken);
             self.claimed = Halves::ALL.minus(taken);
@@ -125,29 +129,30 @@ impl Old {
         self.life = life;
     }
 
-    /// After a split a Heartbeat gives everything up by itself and starts anew (9.7). What it says of the time of the
-    /// split is no reason to do anything until then.
+    /// Whether the grace period after a partition is running. Heartbeat then releases everything and restarts by
+    /// itself, so its reports are not acted on.
     pub(crate) fn is_healing(&self, clock: &Clock) -> bool {
         self.healing_until.is_some_and(|at| !clock.due(at))
     }
 
-    /// Everything that keeps a standby from beginning (8.4, guards).
+    /// Whether both nodes are stable, with no handover or shutdown in progress.
     pub(crate) fn is_settled(&self) -> bool {
         self.phase == Phase::Stable && self.stable && !self.leaving && self.handover == Handover::None
     }
 
-    /// Once, when that time is over: it goes on in its old life, so it had not missed us.
+    /// Returns true once if the grace period after a partition ends without a restart of the peer, which means that it
+    /// never declared us dead.
     pub(crate) fn had_not_missed_us(&mut self, clock: &Clock) -> bool {
         self.healing_until.take_if(|at| clock.due(*at)).is_some()
     }
 
-    /// A report of what we hold: `held` of our right is really there, or will be.
+    /// Builds the `resource` message. `held` is the set of assigned groups that run here or are about to.
     pub(crate) fn report(&self, held: Halves, info: Option<&str>) -> Body {
         let stable = self.phase == Phase::Stable && !self.handover.unsettles() && info != Some("shutdown");
         Body::Resource { hold: held.in_our_words(), full: true, stable: Some(stable), info: info.map(str::to_owned) }
     }
 
-    /// `resource` from the peer (8.1). True: it has become stable by it and wants to know how we stand.
+    /// Applies the peer's `resource` message. Returns true if the peer has just become stable and expects our report.
     pub(crate) fn reported(&mut self, at: Sequence, report: &Report, now: Moment) -> bool {
         if at <= self.newest_report {
             return false;
@@ -164,14 +169,14 @@ impl Old {
         self.stable && !before
     }
 
-    /// Halves that the peer has just taken although we hold them and gave it no reason: it does not hear us and holds
-    /// us for dead, so it will not let go; the node that took last has the clients.
+    /// The groups that the peer has taken although this node holds them. Such a peer considers us dead and will not
+    /// release them, and clients follow the node that announced the addresses last.
     pub(crate) fn taken_from_us(&self, clock: &Clock) -> Halves {
         let under_way = !matches!(self.handover, Handover::None | Handover::Offered { .. });
         if !under_way && !self.is_healing(clock) { self.claimed.and(self.right) } else { Halves::NONE }
     }
 
-    /// We take our half if the peer does not claim it (8.2 f), and are stable.
+    /// Finishes joining, and takes our home groups unless the peer claims them.
     pub(crate) fn settle_down(&mut self, now: Moment) {
         self.phase = Phase::Stable;
         if self.claimed.ours {
@@ -181,8 +186,7 @@ impl Old {
         }
     }
 
-    /// True when we should say `starting` once more. It makes the peer look at us again; whether it gives anything is
-    /// its own affair, as always.
+    /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
     pub(crate) fn introduces_itself(&mut self, clock: &Clock) -> bool {
         let Some((left, at)) = self.introduce else { return false };
         let known = self.leaving || self.stable && !self.claimed.ours;
@@ -199,13 +203,13 @@ impl Old {
     }
 }
 
-/// The fields of a `resource` message that count.
+/// The relevant fields of a `resource` message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Report {
     pub(crate) hold: Hold,
     pub(crate) full: bool,
     pub(crate) stable: Option<bool>,
-    /// `info=shutdown`.
+    /// Whether the message has `info=shutdown`.
     pub(crate) leaving: bool,
 }
 

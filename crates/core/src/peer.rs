@@ -1,5 +1,6 @@
-//! One other node as it is heard here: presence, silence, links, its present life.
-//! Not here: what follows for groups (placement.rs, safety.rs).
+//! This node's view of one peer: its liveness, its links and its current incarnation.
+//!
+//! See group/placement.rs and group/safety.rs for the consequences for groups.
 
 mod candidate;
 mod fence;
@@ -42,36 +43,36 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use unstopped::Unstopped;
 
-/// It has said that its daemon ends and comes back, and we wait for it. Nobody else may take what runs there meanwhile.
+/// A daemon restart that the peer has announced. Its groups do not fail over until the deadline.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Away {
     pub(crate) until: Moment,
-    /// What it asked for, within the bound.
+    /// The restart time that the peer requested, capped at the maximum.
     pub(crate) within: Duration,
-    /// The life that said so.
+    /// The incarnation that announced the restart.
     pub(crate) life: Option<Generation>,
 }
 
-/// How a peer stands towards us. Silence has kinds.
+/// Whether a peer is alive, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Presence {
-    /// Not heard since this node started.
+    /// No message has arrived since this node started.
     NeverHeard,
-    /// Heard within its deadtime.
+    /// A message has arrived within deadtime.
     Alive { since: Moment },
-    /// It said that everything is released and it goes down.
+    /// The peer has released all groups and announced its shutdown.
     Left,
-    /// Silent on all links for its dead time; how it fell silent.
+    /// The peer has timed out on all links. The value records how that was detected.
     Dead(Silent),
 }
 
-/// When it was heard last, and since when it has not been.
+/// When the peer's last message arrived, and how the peer has been probed since.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Heard {
     pub(crate) last: Option<Moment>,
     pub(crate) silence: Silence,
     pub(crate) asked: Asked,
-    /// Whether its machine is there all the same.
+    /// The host check that tells whether the peer's host is up although its daemon is silent.
     #[serde(default)]
     examination: Option<Examination>,
 }
@@ -79,41 +80,42 @@ pub(crate) struct Heard {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Peer {
     pub(crate) name: NodeName,
-    /// What it says of itself, or `dead` by our verdict.
+    /// The state that the peer reports, or `dead` once this node has declared it dead.
     pub(crate) state: NodeState,
     pub(crate) presence: Presence,
     pub(crate) life: Life,
-    /// What may be its next life.
+    /// Buffered messages that may be from the peer's next incarnation.
     pub(crate) candidate: Option<Candidate>,
     pub(crate) heard: Heard,
     pub(crate) links: Links,
     #[serde(default)]
     pub(crate) pulse: Pulsing,
-    /// How long its silences were.
+    /// Statistics on the gaps between the peer's heartbeats.
     pub(crate) gaps: Gaps,
-    /// What came in its name and was not believed.
+    /// Rejected messages that claimed to be from this peer.
     pub(crate) refused: Refused,
-    /// Since when it is heard and does not hear us, and whether that was told.
+    /// Since when the peer has not been receiving our heartbeats although we receive its, and whether that has been
+    /// reported.
     pub(crate) deaf: Option<(Moment, bool)>,
-    /// It is being restarted.
+    /// Set while the peer's daemon performs an announced restart.
     pub(crate) away: Option<Away>,
-    /// An operator has said that its machine is off, and it was not heard since.
+    /// Whether an operator has confirmed that the peer is off. Cleared by its next message.
     #[serde(default)]
     pub(crate) known_off: bool,
     #[serde(default)]
     pub(crate) fencing: Fencing,
-    /// Since when it says that it holds nothing and hears no other voter.
+    /// Since when the peer reports that it holds no group and reaches no other voter.
     #[serde(default)]
     pub(crate) isolated_since: Option<Moment>,
-    /// For each interface of this node, the hardware address that last answered for a group of this peer. Only for people.
+    /// For each local interface, the hardware address that last answered for a group of this peer. For display only.
     #[serde(default)]
     pub(crate) hardware_addresses: BTreeMap<String, String>,
-    /// Counts until its present life is proven.
+    /// Groups that the peer failed to stop earlier. Kept until its current incarnation has proven that it is live.
     pub(crate) unstopped: Unstopped,
 }
 
 impl Peer {
-    /// `identity`: what the disk knows of it.
+    /// Creates a peer that has not been seen yet, with the state that `identity` has persisted about it.
     pub(crate) fn new(name: NodeName, links: &[LinkName], identity: &Identity, now: Moment) -> Self {
         let known = identity.known.iter().find(|(node, ..)| *node == name).map(|(_, life, number)| (*life, *number));
         let unstopped = identity.unstopped.get(&name).cloned().unwrap_or_default();
@@ -138,7 +140,7 @@ impl Peer {
         }
     }
 
-    /// A newer life speaks in its name, and is not believed yet.
+    /// Whether messages from a newer incarnation have arrived and are not accepted yet.
     pub(crate) fn speaks_anew(&self) -> bool {
         self.candidate.as_ref().is_some_and(|candidate| Some(candidate.generation()) > self.life.generation)
     }
@@ -151,27 +153,27 @@ impl Peer {
         if let Presence::Alive { since } = self.presence { Some(since) } else { None }
     }
 
-    /// Dead by that verdict, and not heard since.
+    /// Whether the peer is currently dead for the given reason.
     pub(crate) fn is_dead_by(&self, verdict: Verdict) -> bool {
         matches!(self.presence, Presence::Dead(Silent { limit, .. }) if limit == Some(verdict))
     }
 
-    /// Dead because its machine did not answer an examination.
+    /// Whether the peer was declared dead because it failed a host check.
     pub(crate) fn is_down(&self) -> bool {
         self.is_dead_by(Verdict::Powerless) || self.is_dead_by(Verdict::Pulseless)
     }
 
-    /// By its own word, or by our verdict.
+    /// Whether the peer has shut down or been declared dead.
     pub(crate) fn is_gone(&self) -> bool {
         matches!(self.presence, Presence::Left | Presence::Dead(_))
     }
 
-    /// Alive, and speaks Heartbeat's own protocol only.
+    /// Whether the peer is alive and runs Heartbeat rather than Systole.
     pub(crate) fn is_old(&self) -> bool {
         self.is_alive() && self.life.dialect == Dialect::Heartbeat
     }
 
-    /// Something of it is believed.
+    /// Resets failure detection, because a message from the peer has been accepted.
     pub(crate) fn is_heard(&mut self, now: Moment) {
         let silence = Silence::starting(now);
         self.heard = Heard { last: Some(now), silence, asked: Asked::default(), examination: None };
@@ -180,13 +182,15 @@ impl Peer {
         self.fencing.is_heard();
     }
 
-    /// It has shown that it hears us: its present word counts, and replaces that of its earlier lives.
+    /// Records that the peer has acknowledged our messages. Its current claims then replace those of earlier
+    /// incarnations.
     pub(crate) fn prove(&mut self) {
         self.life.proof.given = true;
         self.unstopped.is_replaced();
     }
 
-    /// Nobody is there to be asked, and when it comes back it has to show anew that it hears us. `said` is our newest number.
+    /// Marks the peer as dead or shut down. When it returns, it must acknowledge a message later than `said`, our
+    /// latest sequence number.
     pub(crate) fn goes(&mut self, presence: Presence, said: Sequence) {
         if let Some(beat) = &self.life.beat {
             self.unstopped.outlives(beat);
@@ -196,23 +200,23 @@ impl Peer {
         self.life.proof = Proof::wanted(said);
     }
 
-    /// Its newest claim on a group, if it is alive and speaks claims.
+    /// The peer's latest claim on a group, if the peer is alive and runs Systole.
     pub(crate) fn claim(&self, group: GroupId) -> Option<&Claim> {
         if self.is_alive() { self.last_claim(group) } else { None }
     }
 
-    /// Its newest claim, dead or alive.
+    /// The peer's latest claim on a group, even if the peer is dead.
     pub(crate) fn last_claim(&self, group: GroupId) -> Option<&Claim> {
         self.life.beat.as_ref()?.claim(group)
     }
 
-    /// Alive, and its files have no group of that name. It may hold the same addresses under another one, as while a changed
-    /// haresources has reached one node and not yet the other.
+    /// Whether the peer is alive and does not have this group configured. It may hold the same addresses under another
+    /// name, as when haresources has been changed on only one node.
     pub(crate) fn passes_over(&self, group: GroupId) -> bool {
         self.is_alive() && self.life.beat.is_some() && self.last_claim(group).is_none()
     }
 
-    /// Does it hold, or may something of the group still run there?
+    /// Whether the peer holds the group or may still run part of it.
     pub(crate) fn holds(&self, group: GroupId) -> bool {
         self.claim(group).is_some_and(|c| c.state.is_held())
     }
@@ -222,18 +226,20 @@ impl Peer {
         claims.into_iter().any(|claim| claim.state.is_held() && which(claim.group))
     }
 
-    /// May something be left there that it could not stop?
+    /// Whether the peer failed to stop the group, so that part of it may still run there.
     pub(crate) fn is_blocked(&self, group: GroupId) -> bool {
         self.claim(group).is_some_and(|c| c.state == ClaimState::Blocked) || self.unstopped.contains(group)
     }
 
-    /// Alive, fit for the group, not about to leave or to be restarted, and able to start it: not while an old stop of it failed there.
+    /// Whether the peer could start the group: it is alive and healthy, is not shutting down or restarting, and has no
+    /// failed stop.
     pub(crate) fn is_fit(&self, group: GroupId) -> bool {
         let able = |c: &Claim| c.fitness == Fitness::Fit && c.state != ClaimState::Blocked;
         self.claim(group).is_some_and(able) && !self.is_leaving() && self.away.is_none()
     }
 
-    /// Fit, and it hears us: what we let go it would take. A recording of a dead node is fit for ever and takes nothing.
+    /// Whether the peer would take the group if this node released it. It must have proven that it is live, since
+    /// replayed heartbeats of a dead node look healthy too.
     pub(crate) fn would_take(&self, group: GroupId) -> bool {
         self.life.proof.given && self.is_fit(group)
     }
@@ -242,28 +248,28 @@ impl Peer {
         self.life.beat.as_ref().is_some_and(|b| b.leaving)
     }
 
-    /// It says that it does not hear us on one of its networks.
+    /// Whether the peer reports that our heartbeats are missing on one of its networks.
     pub(crate) fn misses_us(&self) -> bool {
         self.life.beat.as_ref().and_then(|beat| beat.outlook.as_ref()).is_some_and(|outlook| outlook.misses)
     }
 
-    /// How many ping nodes answer it, as far as that compares with ours.
+    /// The number of ping nodes that the peer reaches, if it is alive and has the same configuration.
     pub(crate) fn reached(&self) -> Option<u16> {
         self.life.beat.as_ref().filter(|_| self.is_alive() && !self.life.files_differ)?.pings
     }
 
-    /// Notes a frame on a link; true when the link comes up by it.
+    /// Records a message on a link. Returns true if that brings the link up.
     pub(crate) fn see(&mut self, link: &LinkName, number: Option<Sequence>, now: Moment) -> bool {
         self.links.see(link, number, self.life.floor, now)
     }
 
-    /// How long it may be silent while it is alive.
+    /// The failure timeout of a live peer: deadtime, extended during an announced restart.
     pub(crate) fn patience(&self, deadtime: Duration) -> Duration {
         let away = self.away.map(|away| self.heard.silence.lasting(away.until));
         away.unwrap_or_default().max(deadtime)
     }
 
-    /// How long it may be silent before its first beat. Even against the word of an operator it gets a deadtime to speak.
+    /// The timeout for the peer's first heartbeat. It gets a deadtime even if an operator has declared it off.
     pub(crate) fn first_patience(&self, timing: Timing) -> Duration {
         if self.known_off { timing.deadtime() } else { timing.initdead() }
     }
@@ -271,17 +277,18 @@ impl Peer {
     pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
         self.heard.silence.excuse(now, stall, long);
         self.links.excuse(now, stall, long);
-        // Nobody asked its daemon meanwhile, so everything is asked again.
+        // No heartbeat requests were sent during our stall, so restart all checks.
         if let Some(stop) = &mut self.pulse.stop {
             stop.silence.excuse(now, stall, long);
             (stop.noticed, stop.examination) = (now, Examination::Wanted);
         }
     }
 
-    /// Everything that belonged to its former life is void. `said` is our newest number.
+    /// Starts a new incarnation of the peer and discards the previous one's state. `said` is our latest sequence
+    /// number.
     pub(crate) fn begin_life(&mut self, generation: Generation, said: Sequence, now: Moment) {
         if self.away.is_some() {
-            // On all links it was silent for its restart, and has to be heard there anew.
+            // The announced restart explains the missing heartbeats, so restart the link timeouts.
             self.links.start_anew(now);
         }
         if let Some(beat) = &self.life.beat {

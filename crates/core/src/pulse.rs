@@ -1,25 +1,28 @@
-//! The pace at which the kernel of another machine is asked whether it runs. Hands and the simulator both follow it. It counts
-//! unanswered questions and reads no clock, so a stall of the asker is no missing pulse.
-//! Not here: sockets (systole, hands), what a missing pulse means (peer/signs.rs).
+//! The schedule of the host probe, which continuously pings a peer's kernel. The hands process and the simulator share
+//! it.
+//!
+//! It counts unanswered probes instead of reading a clock, so a local stall is not mistaken for a peer failure. See
+//! peer/signs.rs for how the result is used.
 
 use crate::fastdead::EXAMINED;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// ARP is tried after this many lost pings without two answers in a row, and again after each as many more.
+/// ARP is tried each time this many pings have been lost without two consecutive replies.
 const ARP_AFTER: u32 = 24;
 
-/// How a machine is asked for its pulse, the better way first.
+/// The protocol of a host probe, in order of preference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Protocol {
     /// Echo over IPv4, neighbour solicitation over IPv6.
     Icmp,
-    /// Where echo is filtered or rate-limited. It is slower, because switches count ARP frames.
+    /// The fallback if ICMP echo is filtered or rate-limited. It is sent less often, because switches limit the ARP
+    /// rate.
     Arp,
 }
 
-/// A change of the pulse.
+/// A change in whether a host answers its probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Echo {
@@ -28,24 +31,24 @@ pub enum Echo {
 }
 
 pub(crate) struct Pace {
-    /// Between two questions while they are answered.
+    /// The interval between probes while they are answered.
     pub(crate) period: Duration,
     timeout: Duration,
-    /// After this many unanswered questions the pulse is missing.
+    /// The number of unanswered probes after which the host is reported as unresponsive.
     misses: u32,
-    /// This many are repeated without a pause.
+    /// The number of unanswered probes that are retried immediately.
     retries: u32,
 }
 
 impl Pace {
-    /// From the last answer until the core hears that the pulse is missing.
+    /// The time from the last reply until the host is reported as unresponsive.
     pub(crate) fn missing_after(&self) -> Duration {
         self.period + self.timeout * self.misses
     }
 }
 
 impl Protocol {
-    /// The shortest time from the last answer to a verdict.
+    /// The shortest time from the last reply until the peer can be declared dead.
     pub(crate) fn least_verdict(self) -> Duration {
         self.pace().period * 2 + EXAMINED
     }
@@ -59,10 +62,10 @@ impl Protocol {
     }
 }
 
-/// Takes the pulse of one machine, in rounds: ask, wait up to the timeout, note the answer, pause.
+/// The state machine that probes one host. Each round sends a probe, waits for a reply, records the result and pauses.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Pulser {
-    /// What was answered last. A machine that never answered has no pulse to miss.
+    /// The protocol of the last reply. A host that has never replied is never reported as unresponsive.
     protocol: Option<Protocol>,
     unanswered: u32,
     /// Pings that were lost since the last two answers in a row.
@@ -70,15 +73,16 @@ pub struct Pulser {
     pings: Pings,
 }
 
-/// How pings fare. After a loss an answer is followed by another ping at once: a rate limit drops that one, and chance does not.
+/// The pattern of ping loss. The first reply after a loss is followed by an immediate ping, which a rate limit drops
+/// and random loss usually does not.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Pings {
-    /// All are answered, or none.
+    /// Either all pings are answered or none are.
     #[default]
     Steady,
-    /// The last one was answered, and the one before was lost.
+    /// The last ping was answered, and the one before was lost.
     JustBack,
-    /// Single answers lie between losses.
+    /// Single replies alternate with losses.
     Intermittent,
     /// ARP works and pings are intermittent. No more are sent, because they would use up the allowance of all other ICMP.
     RateLimited,
@@ -89,7 +93,7 @@ impl Pulser {
         self.protocol.unwrap_or(Protocol::Icmp).pace()
     }
 
-    /// Did the machine answer pings until its pulse went missing?
+    /// Whether the host answered pings steadily and then stopped.
     pub fn have_pings_stopped(self) -> bool {
         self.protocol == Some(Protocol::Icmp) && self.pings == Pings::Steady && self.unanswered >= self.pace().misses
     }
@@ -99,7 +103,7 @@ impl Pulser {
         self.pings != Pings::RateLimited
     }
 
-    /// Does this round ask by ARP?
+    /// Does this round send an ARP request?
     pub fn wants_arp(self) -> bool {
         self.protocol == Some(Protocol::Arp) || self.lost_pings > 0 && self.lost_pings.is_multiple_of(ARP_AFTER)
     }
@@ -109,7 +113,7 @@ impl Pulser {
         self.pace().timeout
     }
 
-    /// Ends a round. Returns what the core has to hear of it.
+    /// Ends a round. Returns the change to report to the core, if any.
     pub fn note(&mut self, answer: Option<Protocol>) -> Option<Echo> {
         let pace = self.pace();
         self.note_ping(answer);
@@ -130,7 +134,7 @@ impl Pulser {
             }
             (Pings::JustBack, Some(Protocol::Icmp)) => (Pings::Steady, 0),
             (Pings::Steady, Some(Protocol::Icmp)) if lost == 0 => (Pings::Steady, 0),
-            // One long pause must not count as much as losses that repeat.
+            // Cap the count, so that one long outage weighs less than repeated losses.
             (Pings::Steady, Some(Protocol::Icmp)) => (Pings::JustBack, lost.min(ARP_AFTER / 2)),
             (Pings::Intermittent, Some(Protocol::Icmp)) => (Pings::JustBack, lost),
             (Pings::Steady, _) => (Pings::Steady, lost.wrapping_add(1)),

@@ -1,5 +1,6 @@
-//! What the core has hands ask on the network, and the replies.
-//! Not here: asking (systole, hands), when to ask (peer/signs.rs, group/probing.rs, node/outlook.rs).
+//! Network requests that the core sends to the hands process, and their results.
+//!
+//! See peer/signs.rs, group/probing.rs and `node/outlook.rs` for when they are made.
 
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::pulse::Echo;
@@ -8,28 +9,29 @@ use crate::vote::{Challenge, Newest};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A question to other machines. Each has its [`Reply`].
+/// A request that the hands process carries out on the network. The result comes back as a [`Reply`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Question {
-    /// Which machine has the addresses of this group? Asked three times within `span_ms`.
+    /// ARP probe: find out which host has the group's service addresses, with three attempts within `span_ms`.
     Probe { group: GroupId, span_ms: u64 },
-    /// Is the machine of this node there? Its own addresses are asked for, within `span_ms`.
+    /// Host check: find out within `span_ms` whether the node answers on its own addresses.
     Examine { node: NodeName, span_ms: u64 },
-    /// Which machines outside the cluster answer on these interfaces? Asked in rounds, until the next such question.
+    /// Keep probing hosts outside the cluster on these interfaces, until the next such request.
     LookOutside { interfaces: Vec<String> },
-    /// Does the kernel of this node answer on these links? Asked until the next such question. Only changes are replied.
+    /// Host probe: keep pinging the node on these links until the next such request, and report changes.
     Pulse { node: NodeName, links: Vec<LinkName> },
-    /// Which is the newest number in the folder, after trying to create that one? Without one, whether the folder takes any.
+    /// Try to create a numbered entry in the witness store, then read the latest number. Without `create`, also check
+    /// that the store accepts writes.
     Folder { create: Option<Creation> },
     /// Write a challenge to the witness store, or verify the peer's.
     Challenge { step: ChallengeStep },
-    /// Which is the newest line of this copy in the folder, after trying to take that number for this node?
+    /// Try to acquire term `number` of a write grant in the witness store, then read the latest term.
     Right { copy: GroupId, number: u64 },
-    /// Is the machine of this node off? With `shoot` it is switched off first.
+    /// Query whether the node is powered off. With `shoot`, fence it first.
     Fence { node: NodeName, shoot: bool },
 }
 
-/// What came of a [`Question`].
+/// The result of a [`Question`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
     Probed {
@@ -46,30 +48,30 @@ pub enum Reply {
     },
     Pulse {
         echo: Echo,
-        /// Nothing in recordings of versions that took the partner's only.
+        /// The probed node. `None` in recordings from versions that probed only one peer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<NodeName>,
     },
-    /// Is any third machine known on the networks on which that node is probed?
+    /// Whether any other host is known on the networks on which the node is probed.
     Neighbours {
         node: NodeName,
         any: bool,
     },
-    /// Hands runs this test by itself, and reports each change.
+    /// A changed result of the ARP test, which the hands process runs without a request.
     ArpTested(ArpTest),
-    /// An error is for people.
+    /// The latest entry of the witness store, or an error message for the operator.
     Folder {
         answer: Result<(Newest, Made), String>,
     },
     Challenged {
         result: ChallengeResult,
     },
-    /// With the mark of the folder; nothing where it gave no answer.
+    /// The witness store's identity and latest term, or `None` if the request failed.
     Right {
         copy: GroupId,
         line: Option<(u32, Line)>,
     },
-    /// An error is for people.
+    /// Confirmation that the node is off, or an error message for the operator.
     Fenced {
         node: NodeName,
         off: Result<(), String>,
@@ -107,7 +109,7 @@ pub enum ChallengeResult {
     Superseded,
     /// The store has answered, and the answer shows that it cannot be a witness.
     Failed(StoreFault),
-    /// The store has not answered, or with an error. The text is for people.
+    /// The request failed or timed out. The text is shown to the operator.
     Error(String),
 }
 
@@ -123,100 +125,104 @@ pub enum StoreFault {
 impl fmt::Display for StoreFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            StoreFault::LostWrite => "a write that it accepted cannot be read back: is its disk full?",
+            StoreFault::LostWrite => {
+                "data written to the witness store cannot be read back: check whether its disk is full"
+            }
             StoreFault::NotShared => {
-                "one node does not see what the other has written: they use different stores, or a mount answers from its cache"
+                "the nodes do not see each other's writes to the witness store: they use different stores, or a \
+                 mount serves cached data"
             }
             StoreFault::ForeignWriter => {
-                "another cluster with a node of the same name writes to it: give each cluster a directory of its own"
+                "another cluster with the same node name uses this witness store: give each cluster its own \
+                 directory"
             }
         })
     }
 }
 
-/// A number for the folder.
+/// A numbered entry to create in the witness store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Creation {
     pub number: u64,
-    /// It counts the other node out.
+    /// Whether the entry excludes the peer from the quorum.
     pub out: bool,
 }
 
-/// Who made the newest number in a folder.
+/// The origin of the latest entry in the witness store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Made {
-    /// This very question: its drawn word stands inside.
+    /// This request created the entry: it contains the request's random token.
     AsAsked,
-    /// The other node, to count this one out. Or it is still empty, and may be that.
+    /// The peer created the entry to exclude this node. An entry that is still empty is treated the same way.
     Against,
     Otherwise,
 }
 
-/// Whether the wire is asked before a group is taken because of silence.
+/// Whether the service addresses are probed by ARP before a failover from an unreachable node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Probing {
-    /// Nobody is asked: `#@ probe off`, or a group without an address of ours.
+    /// No probe: `#@ probe off`, or the group has no address that Systole manages.
     #[default]
     Off,
-    /// It is asked and told what it says, and nothing follows.
+    /// Probe and log the result, but fail over regardless.
     Warn,
-    /// As long as a machine answers for an address of the group, silence is no ground to take it.
+    /// Do not fail over while any host answers for a service address of the group.
     On,
 }
 
-/// What came of asking for all addresses of a group.
+/// The result of an ARP probe for all service addresses of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wire {
-    /// Asked three times, and no machine has answered.
+    /// No host answered any of three attempts.
     Silent,
-    /// A machine has this address.
+    /// A host has this address.
     Answered {
         address: String,
-        /// Its hardware address, for people.
+        /// The host's hardware address, for display.
         by: String,
-        /// Does the service answer through the address? Not known where nobody knows how to ask it.
+        /// Whether the service responds on the address. `None` if there is no way to test it.
         serves: Option<bool>,
     },
-    /// An answer would prove nothing, or none can be had; `why` is for people.
+    /// The probe could not be sent, or a reply would prove nothing. `why` is shown to the operator.
     Useless { why: String },
 }
 
-/// What is known now.
+/// The current state of a group's ARP probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Known<'a> {
-    /// Nobody asks: by the files, or because the group has no address of ours.
+    /// Probing is disabled, or the group has no address that Systole manages.
     Unasked,
-    /// No round has ended that could count.
+    /// No round of probes has given a usable result yet.
     Asking,
     Said(&'a Wire),
 }
 
-/// Whether a machine is there. Its kernel answers for its own addresses, whatever its daemon does.
+/// The result of a host check. A kernel answers for its own addresses even if the daemon is dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Pulse {
-    /// It has answered.
+    /// The host answered.
     Beats,
-    /// It answers ARP, and has stopped answering pings: it has lost a cable and has a second interface, or a firewall has closed.
+    /// The host answers ARP but no longer pings: one of its interfaces has lost its link, or a firewall blocks ICMP.
     ArpOnly,
-    /// It has not answered. `witnessed`: another machine has answered meanwhile, so questions do come through.
+    /// The host did not answer. `witnessed` means that a neighbour did, which shows that our own network works.
     None { witnessed: bool },
-    /// Nobody could be asked.
+    /// No probe could be sent.
     Unknown,
 }
 
-/// A machine outside the cluster that has answered this node within the last hour.
+/// A host outside the cluster that has answered this node within the last hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outsider {
-    /// Digest of its address: the same on each node.
+    /// A digest of the host's address, equal on all nodes.
     pub id: u32,
-    /// Its address, for people.
+    /// The host's address, for display.
     pub address: String,
-    /// The default route leads over it.
+    /// Whether the host is the default gateway.
     pub router: bool,
-    /// It has answered the newest question.
+    /// Whether the host answered the latest probe.
     pub answers: bool,
 }

@@ -1,5 +1,5 @@
 //! What a replica script reports about its data, and how the data of two nodes are compared.
-//! Not here: when a comparison decides a promotion (copies/comparing.rs), the write grant (right.rs).
+//! See copies/comparing.rs for when a comparison decides a promotion, and right.rs for the write grant.
 
 use crate::names::GroupId;
 use serde::{Deserialize, Serialize};
@@ -82,6 +82,7 @@ pub(crate) enum Comparison {
 }
 
 impl ReplicaFacts {
+    /// Whether the script has reported nothing.
     pub fn is_empty(&self) -> bool {
         *self == ReplicaFacts::default()
     }
@@ -120,7 +121,8 @@ impl DataState {
         self.follower && self.identity == peer.identity && self.position.zip(peer.position).is_some_and(is_longer)
     }
 
-    /// `in_sync`: the write grant records that both nodes had every commit. Without that record the data are the only evidence.
+    /// Compares these data with the peer's. `in_sync` means that the grant record says both nodes had every commit;
+    /// without it, the data are the only evidence.
     pub(crate) fn compare(&self, peer: &DataState, in_sync: bool) -> Comparison {
         let unrelated = self.identity.zip(peer.identity).is_some_and(|(ours, theirs)| ours != theirs);
         let order = match (self.origin, peer.origin) {

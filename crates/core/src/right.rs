@@ -1,5 +1,7 @@
-//! The right to go on alone, as nodes and witness know it: one line for each group whose data have a copy on both nodes
-//! (decision 43). Not here: what a node makes of it (copies.rs), its spelling (systole-wire).
+//! The write grant: the permission for one node to commit writes without its replica (decision 43).
+//!
+//! The nodes and the witness keep a numbered term for each replicated group, which says who has the grant. See
+//! copies.rs for the decisions, and systole-wire for the encoding.
 
 use crate::names::GroupId;
 use crate::replication::ReplicaFacts;
@@ -7,114 +9,121 @@ use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A group with a copy, by its files.
+/// The replication settings of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopySettings {
-    /// Digest of the word of the copy, so that its line outlasts a new key of the group.
+    /// A digest of the replica's entry in haresources, so that the term survives a change of the group's key.
     pub id: GroupId,
-    /// `alone=yes`: where nobody else decides, the silence of a node does.
+    /// `alone=yes`: without a witness or fence device, take the grant when the peer times out.
     pub risk: bool,
-    /// Its script reports [`ReplicaFacts`].
+    /// Whether the replica script reports [`ReplicaFacts`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reports: bool,
 }
 
-/// Of two lines the one with the higher number counts.
+/// One term of the write grant. A term with a higher number supersedes a lower one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Line {
-    /// 0: nothing is known of these data.
+    /// The term number. 0 means that no term is recorded for these data.
     pub number: u64,
     pub right: Right,
 }
 
 impl Line {
+    /// The term of data for which nothing is recorded.
     pub const UNKNOWN: Line = Line { number: 0, right: Right::Both(Arbiter::Nobody) };
-    /// No cluster counts so far, and nothing may overflow.
+    /// An upper limit that no real cluster reaches. Higher terms are ignored, to rule out overflow.
     pub const NUMBER_MAX: u64 = 1 << 39;
 }
+
+/// The node that has the write grant during a term, if any.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Right {
-    /// Both copies have every confirmed write. The next number goes to one node, from the other one or from this arbiter.
+    /// Both nodes have every committed write. Either can get the next term from its peer or from this arbiter.
     Both(Arbiter),
-    /// That node may confirm writes alone. The other one is outdated.
+    /// This node may commit writes standalone, and the other node is stale.
     Of(Seat),
 }
 
-/// Who speaks for a silent node. It stands in the line, so that two nodes never ask two different ones.
+/// The authority that issues the grant when the peer is unreachable. It is part of the term, so both nodes always ask
+/// the same one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Arbiter {
     Nobody,
-    /// The witness with this mark. One that has lost its disk has another mark.
+    /// The witness with this identity. A witness that loses its state gets a new identity.
     Witness(u32),
-    /// A device that switches the silent node off.
+    /// A fence device, which powers the unreachable node off.
     Fence,
-    /// Its silence alone, which a split makes on both sides.
+    /// A timeout alone. In a partition, both nodes take the grant.
     Silence,
 }
 
-/// Whom a node asks for the next number. A question is never taken back, so of two nodes that ask only one gives way.
-/// The later kinds go first.
+/// A node's request for the next term. A request is never withdrawn, so if both nodes ask, only one yields. Later
+/// variants have priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Asking {
     Nobody,
-    /// The other node, in order to become the writer.
+    /// A request to the peer, to become the primary.
     AsTaker,
-    /// The other node, in order to write on.
+    /// A request to the peer, to continue as the primary.
     AsWriter,
-    /// The witness too, whose answer may be on its way.
+    /// A request that has also gone to the witness, which may already have granted it.
     Arbiter,
 }
 
-/// What a node keeps on disk. Nothing of it is said or used before it is there.
+/// A node's persistent grant state. A change is neither announced nor acted on until it is on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Record {
     pub line: Line,
     pub asks: Asking,
-    /// This copy may hold confirmed writes that the other one lacks. They must be set aside before it follows.
+    /// Whether the local data may contain commits that the peer lacks, and must be set aside before a rejoin.
     pub aside: bool,
 }
 
 impl Record {
+    /// The record of a node that has nothing on disk.
     pub const UNKNOWN: Record = Record { line: Line::UNKNOWN, asks: Asking::Nobody, aside: false };
 }
 
-/// By [`CopySettings::id`].
+/// The grant records, keyed by [`CopySettings::id`].
 pub type Records = BTreeMap<GroupId, Record>;
 
-/// What a node says of a copy in each beat. A witness says its own line.
+/// The grant state of one replica, as sent in each heartbeat. A witness sends its own term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CopyWord {
-    /// [`CopySettings::id`].
+    /// The replica's [`CopySettings::id`].
     pub copy: GroupId,
     pub line: Line,
     pub asks: Asking,
-    /// The sender knows that the other copy has every confirmed write.
+    /// Whether the sender knows that its peer has every committed write.
     pub complete: bool,
 }
 
-/// What a witness machine keeps on disk of one pair.
+/// The terms that a witness daemon persists for one pair.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Book {
-    /// Drawn when the book was begun.
+    /// The witness's identity, chosen at random when this state is created.
     pub mark: u32,
     pub lines: BTreeMap<GroupId, Line>,
 }
 
-/// What hands is to make of a copy. It is a state: each replaces the one before.
+/// The desired state of a replica, sent to the hands process. Each instruction replaces the previous one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Steer {
-    /// Reports name it, so that none from before counts.
+    /// Echoed in observations, so that those made before this instruction can be ignored.
     pub serial: u64,
     pub role: Role,
-    /// If the start of the group fails, the primary must run on: the peer can take the group only after it has caught up.
-    /// A change of this alone has no new serial.
+    /// Keep the primary running if the group fails to start, because the peer can take over only after catching up.
+    /// Changing only this flag does not increase `serial`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_primary: bool,
 }
+
+/// The replication mode that the hands process should establish.
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -122,35 +131,36 @@ pub enum Role {
     /// Change nothing.
     #[default]
     Watch,
-    /// The writer confirms without the other copy.
+    /// Standalone: the primary commits without its replica.
     Alone,
-    /// The writer confirms only what both have.
+    /// Synchronous: the primary commits only what both nodes have.
     Both,
-    /// The writer stands frozen, and its group is being stopped. It ends out of turn, or what waits for it would never stop.
+    /// Stop the primary ahead of the rest of its group. Its writes are blocked, so services that wait for them would
+    /// never stop.
     Abort,
-    /// Follow the other node. `aside` as in [`Record::aside`].
+    /// Replicate from the peer. See [`Record::aside`] for `aside`.
     Rejoin { aside: bool },
 }
 
-/// How the two copies stand to each other, best first.
+/// The sync state of primary and replica, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fit {
-    /// Both have every confirmed write, and nothing is confirmed without both.
+    /// In sync: both have every committed write, and replication is synchronous.
     Complete,
-    /// They are connected, and apart by this number of bytes.
+    /// The replica is connected and lags by this many bytes.
     Behind(u64),
-    /// They are not connected.
+    /// The replica is not connected.
     Unknown,
 }
 
-/// What hands has found after it had carried a [`Steer`] out.
+/// The state of a replica that the hands process observed after applying a [`Steer`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sight {
     pub serial: u64,
-    /// The copy of this node is the writer.
+    /// Whether this node is the primary.
     pub writes: bool,
-    /// An error is for people.
+    /// The sync state, or an error message for the operator.
     pub fit: Result<Fit, String>,
     #[serde(default, skip_serializing_if = "ReplicaFacts::is_empty")]
     pub facts: Box<ReplicaFacts>,

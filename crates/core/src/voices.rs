@@ -1,5 +1,6 @@
-//! This node among three voices: the rule that it follows, who has answered it, and the times of its lease (decision 42).
-//! Not here: the words (vote.rs). Without a third voice in the files nothing here ever changes.
+//! This node's quorum state: the rule in force, the replies of the other voters, and the lease (decision 42).
+//!
+//! Used only with a witness or a third node. See vote.rs for the types that voters exchange.
 
 mod asking;
 mod ballot;
@@ -27,60 +28,61 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// More beats than are said while the slowest answer is on its way.
+/// How many sent heartbeats are remembered. This exceeds the number sent during the slowest round trip.
 const SAID_MAX: usize = 128;
-/// The kernel counts lifetimes in whole seconds, so an address may go up to this much before its time.
+/// The kernel counts address lifetimes in whole seconds, so an address may expire up to this much early.
 const ROUNDING: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Voices {
-    /// In force, and said.
+    /// The quorum record that this node follows and announces.
     agreed: Agreed,
-    /// The first heartbeat that announced that number.
+    /// The first heartbeat that announced the current rule number.
     #[serde(default)]
     announced: Option<Sequence>,
-    /// The newest number of a peer that follows [`Rule::in_force`](crate::Rule::in_force).
+    /// The peer's latest rule number, if the peer supports [`Rule::in_force`](crate::Rule::in_force).
     #[serde(default)]
     peer_number: Option<u64>,
     disk: Disk,
-    /// The newest beats, and when each was said.
+    /// The sequence numbers and send times of our recent heartbeats.
     said: VecDeque<(Sequence, Moment)>,
-    /// When the newest beat was said that another node has answered, and the newest beat or number that the witness has.
+    /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
     by_node: Option<Moment>,
     by_witness: Option<Moment>,
     contact: Contact,
     row: Row,
     #[serde(default)]
     challenges: Challenges,
-    /// The vote of this node, where it is one of three.
+    /// This node's vote as the third voter, in a cluster of three nodes.
     ballot: Ballot,
-    /// A sign spoke against another node at that moment, and no voice has answered since.
+    /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
     doubt: Option<Moment>,
-    /// When the hands process died with the host probes that this node had promised. The next one cannot notice a partition that
-    /// has already begun, so this counts as a sign.
+    /// When the hands process died while running host probes that peers rely on. Its successor cannot detect a
+    /// partition that has already begun, so this counts as a sign of failure.
     #[serde(default)]
     probes_lost: Option<Moment>,
-    /// Groups that run here without their addresses because of that.
+    /// Groups whose service addresses are withdrawn until a voter replies. Their services keep running.
     withheld: Vec<GroupId>,
-    /// A person has said that both other voices are gone, or the other two nodes have left.
+    /// Whether this node may run without quorum, because an operator forced it or all peers shut down cleanly.
     vouched: bool,
-    /// The second is the case: the last peer to leave has given up its vote.
+    /// Whether `vouched` is set because the last peer gave up its vote at shutdown.
     #[serde(default)]
     spared: bool,
-    /// [`Vote::isolated`], and the first heartbeat after the last isolation.
+    /// The value to announce as [`Vote::isolated`]. `rejoined` is the first heartbeat sent after it was last cleared.
     #[serde(default)]
     isolated: bool,
     #[serde(default)]
     rejoined: Option<Sequence>,
-    /// When that person said it, while it does not count yet: a voice that has just died still passes for present.
+    /// When an operator overrode the quorum, while the override is pending. A voter that has just failed still looks
+    /// present for a while.
     #[serde(default)]
     vouching: Option<Moment>,
-    /// What the next beat says, and since when it asks for an answer.
+    /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
     word: Option<Vote>,
     asks_since: Option<Moment>,
 }
 
-/// What hands has confirmed in this life.
+/// Whether the hands process has confirmed that the quorum record is on disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Disk {
     #[default]
@@ -89,26 +91,27 @@ enum Disk {
     Written,
 }
 
-/// How the witness answers.
+/// The state of this node's contact with the witness.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Contact {
-    /// When the newest question was put that it has answered, whatever it said.
+    /// The send time of the latest request that the witness answered, whether or not it granted a lease.
     answered: Option<Moment>,
-    /// Whom it counted out then.
+    /// The node that the witness excluded in its latest reply.
     out: Option<Seat>,
-    /// The mark of a machine's book, if it keeps one.
+    /// The identity of a witness daemon, if it stores write grants.
     #[serde(default)]
     mark: Option<u32>,
-    /// Since when it answers without a gap.
+    /// Since when the witness has answered without interruption.
     steady_since: Option<Moment>,
-    /// When the other node was last missed for long. A node that is cut off misses the witness too, which is not its fault.
+    /// When this node was last partitioned from its peer. Losing the witness at that time does not mean that the
+    /// witness failed.
     apart_at: Option<Moment>,
-    /// Why a folder does not serve, for people.
+    /// The witness store's latest error, for display.
     trouble: Option<String>,
     /// The number of requests in a row that a store has failed.
     #[serde(default)]
     failures: u32,
-    /// The newest answer of a witness machine, if it has the fields of [`Vote::extended`].
+    /// The latest reply of a witness daemon, if it has the fields of [`Vote::extended`].
     #[serde(default)]
     extended: Option<Vote>,
 }
@@ -139,14 +142,14 @@ impl Voices {
         }
     }
 
-    /// Another life has other numbers.
+    /// Forgets the sent heartbeats, because a new incarnation has new sequence numbers.
     pub(crate) fn forget_said(&mut self) {
         self.said.clear();
-        // No heartbeat of the new life is older than the last isolation.
+        // Every heartbeat of the new incarnation comes after the last isolation, so `rejoined` is not needed.
         (self.announced, self.rejoined) = (None, None);
     }
 
-    /// What the previous hands was asked is never answered.
+    /// Drops the requests that were pending when the hands process died, since they will never be answered.
     pub(crate) fn lose_hands(&mut self, now: Moment) {
         if self.word.is_some_and(|word| word.backs_ms > 0) {
             self.probes_lost = Some(now);
@@ -160,24 +163,27 @@ impl Voices {
 }
 
 impl Timing {
-    /// How long an answered beat lets a holder stay. The rest of deadtime is for clocks that differ, and for the removal.
+    /// How long an acknowledged heartbeat allows a node to stay active. The rest of deadtime covers clock drift and
+    /// removing the addresses.
     pub fn lease(&self) -> Duration {
         let lifetime = Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into());
         let least = (self.keepalive() * 3).max(Duration::from_millis(1400)).min(self.deadtime() * 7 / 10);
         lifetime.saturating_sub(ROUNDING).max(least)
     }
 
-    /// The age of a lease at which its holder asks for an answer. Where the times allow, regular beats renew it before.
+    /// The lease age at which a node requests an immediate renewal. If the timing allows, regular heartbeats renew it
+    /// earlier.
     pub(crate) fn renewal(&self) -> Duration {
         (self.keepalive() + self.suspicion()).clamp(self.lease() / 3, self.lease() * 6 / 10)
     }
 
-    /// The time that a witness has for its answer.
+    /// How quickly the witness must reply to renew a lease before it expires.
     pub fn witness_within(&self) -> Duration {
         self.lease() - self.renewal()
     }
 
-    /// With a short deadtime the kernel's lifetime has to count from later than the lease, or it would end first.
+    /// How much later than the lease the kernel's address lifetime must start, so that it does not expire first with a
+    /// short deadtime.
     fn lifetime_lag(&self) -> Duration {
         (self.lease() + ROUNDING).saturating_sub(Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into()))
     }

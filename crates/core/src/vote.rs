@@ -1,30 +1,35 @@
-//! The third voice as all three know it: which rule is in force, and what each voice says in its beats (decision 42).
-//! Not here: what a node makes of it (voices.rs), its spelling (systole-wire).
+//! The quorum rules, and the votes that the nodes and the witness exchange in heartbeats (decision 42).
+//!
+//! A quorum has three voters: two nodes and a third voter, which is a witness or a third node. See `voices.rs` for a
+//! node's decisions, and systole-wire for the encoding.
 
 use crate::names::NodeName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// The third voice of a cluster, by its files.
+/// The quorum configuration of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Third {
     pub voice: ThirdVoice,
-    /// Of all that two nodes must agree on to follow one rule: the voice, the nodes, the times.
+    /// A digest of the settings that all nodes must share to form a quorum: third voter, node names and timing.
     pub digest: u32,
-    /// This node speaks the extensions of [`Vote::extended`]. False only in recordings of versions without them.
+    /// Whether this node supports [`Vote::extended`]. False only in recordings from older versions.
     #[serde(default)]
     pub extended: bool,
 }
+
+/// The voter that breaks the tie between two nodes.
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ThirdVoice {
     /// There are three nodes.
     Node,
-    /// A machine that answers beats, and holds no group.
+    /// A witness daemon, which answers heartbeats and runs no groups.
     Machine(NodeName),
-    /// A store that gives each name away once. While the nodes hear each other it is only looked at, that often.
+    /// A witness store, in which each name can be created only once. While the nodes are in contact, it is only polled
+    /// every `look_every`.
     Folder {
         name: String,
         look_every: Duration,
@@ -34,6 +39,7 @@ pub enum ThirdVoice {
     },
 }
 
+/// This text is hashed into the configuration digests that nodes compare, so it must never change.
 impl fmt::Display for ThirdVoice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -44,28 +50,31 @@ impl fmt::Display for ThirdVoice {
     }
 }
 
-/// Who may take from a silent node, and by what right a holder stays. The nodes count one number up together and so go round
-/// these four, never more than one step apart: no node follows `Pair` while another follows `Majority`.
+/// The quorum rule, which says when a failover is allowed and whether an active node needs a lease.
+///
+/// The nodes cycle through the four rules by incrementing a shared number. They are never more than one step apart, so
+/// no node follows `Pair` while another follows `Majority`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// No third voice counts. A holder needs no lease; in a pair silence is a ground.
+    /// No quorum. An active node needs no lease, and a pair fails over on a timeout alone.
     Pair,
-    /// A holder needs another node's answer, and silence is no ground.
+    /// The transition to `Majority`. An active node needs a lease from another node, and no failover is allowed.
     Rising,
-    /// A holder needs the answer of any other voice; silence is a ground if the third voice agrees.
+    /// An active node needs a lease from any other voter, and a failover needs the third voter's consent.
     Majority,
-    /// As `Rising`.
+    /// The transition back to `Pair`, with the same restrictions as `Rising`.
     Falling,
 }
 
 impl Rule {
+    /// The rule that a rule number stands for.
     pub fn of(number: u64) -> Rule {
         [Rule::Pair, Rule::Rising, Rule::Majority, Rule::Falling][(number % 4) as usize]
     }
 
-    /// The rule of a node at that number, whose peer has last announced `peer`. A node on a middle step follows a peer that rests
-    /// on either side of it, so a peer that cannot persist its next step does not cost the pair its failover.
+    /// The effective rule, given this node's rule number and the peer's. A node in transition follows a peer that is
+    /// one step away, so failover still works if that peer cannot persist its next step.
     pub(crate) fn in_force(number: u64, peer: Option<u64>) -> Rule {
         match peer {
             Some(peer) if Rule::of(number).is_middle() && peer.abs_diff(number) == 1 => Rule::of(peer),
@@ -73,19 +82,20 @@ impl Rule {
         }
     }
 
-    /// Must a node at that number wait until its peer has confirmed hearing it? Until then the peer may follow the previous rule.
+    /// Whether a node must wait for its peer to acknowledge its rule number. Until then the peer may follow the
+    /// previous rule.
     pub(crate) fn awaits_confirmation(number: u64, peer: u64) -> bool {
         Rule::of(number).is_middle() && peer == number
     }
 
-    /// Is this a step between the two lasting rules?
+    /// Whether this is a transition between `Pair` and `Majority`.
     pub fn is_middle(self) -> bool {
         matches!(self, Rule::Rising | Rule::Falling)
     }
 
-    /// The number that a node goes on to. `others`: the lowest and the highest that the other nodes say.
+    /// The next rule number, if a step is due. `lowest` and `highest` are the extremes that the other nodes announce.
     pub(crate) fn step(number: u64, (lowest, highest): (u64, u64), third_works: bool) -> Option<u64> {
-        // Only a lost or restored disk puts a node so far behind.
+        // Catch up in one jump: this node's state was lost or restored from a backup.
         if highest > number + 1 {
             return Some(highest);
         }
@@ -97,7 +107,7 @@ impl Rule {
         (lowest >= number && (highest > number || !rests)).then_some(number + 1)
     }
 
-    /// From when a lease counts, given the newest moments that another node and the witness have answered. Nothing under `Pair`.
+    /// The start of the lease, given the latest renewals by a node and by the witness. `None` if no lease is needed.
     pub(crate) fn lease_from<M: Ord>(self, by_node: M, by_witness: M) -> Option<M> {
         match self {
             Rule::Pair => None,
@@ -106,34 +116,37 @@ impl Rule {
         }
     }
 
-    /// Is the silence of a node a ground?
+    /// Whether a failover from an unreachable node is allowed. `seconded` means that the third voter consents.
     pub(crate) fn takes(self, seconded: bool) -> bool {
         self == Rule::Pair || self == Rule::Majority && seconded
     }
 }
 
-/// What a node keeps on disk of the third voice.
+/// The quorum state that a node persists.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agreed {
     /// The number of the rule.
     pub number: u64,
-    /// The mark of the folder that both nodes saw. An empty mount point would otherwise say yes to everything.
+    /// The identity of the witness store that both nodes saw. Without it, an empty mount point would grant every
+    /// request.
     pub folder: Option<u32>,
-    /// This node has left that one alone, and does not count it out (voices/last.rs).
+    /// The last remaining node, which this node promised at shutdown not to vote against (`voices/last.rs`).
     pub spares: Option<Seat>,
 }
 
 impl Agreed {
-    /// For a node that has lost its disk, or is new: the others may follow `Majority`, so it must too.
+    /// The state of a new node, or one that lost its disk. It assumes `Majority`, because the other nodes may follow
+    /// that rule.
     pub const UNKNOWN: Agreed = Agreed { number: 2, folder: None, spares: None };
 }
 
-/// A node by the place of its name in the alphabet, so that the order of ha.cf does not matter.
+/// A node's index in the sorted list of node names, which does not depend on their order in ha.cf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Seat(pub u8);
 
 impl Seat {
+    /// The index of `node` among `nodes`.
     pub fn of(node: &NodeName, nodes: &[NodeName]) -> Seat {
         Seat(nodes.iter().filter(|other| *other < node).fold(0, |seat, _| seat.saturating_add(1)))
     }
@@ -143,37 +156,40 @@ impl Seat {
     }
 }
 
-/// The word of one voice. It is a state, as claims are.
+/// A voter's quorum state. Every heartbeat repeats it in full, so a lost one does no harm.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Vote {
-    /// [`Third::digest`].
+    /// The sender's [`Third::digest`].
     pub third: u32,
-    /// Of the rule that the sender follows.
+    /// The sender's rule number; see [`Rule::of`].
     pub number: u64,
-    /// The witness works for the sender.
+    /// Whether the sender can use the witness.
     pub reaches: bool,
-    /// The sender waits for an answer to this beat.
+    /// Whether the sender wants an immediate reply to this heartbeat.
     pub asks: bool,
-    /// A bit for the seat of each node that the sender does not hear in time.
+    /// A bit mask, indexed by [`Seat`], of the nodes whose heartbeats are overdue at the sender.
     pub misses: u8,
-    /// Another node says that it misses the sender.
+    /// Whether another node reports that the sender's heartbeats are overdue.
     pub missed: bool,
     pub motion: Option<Motion>,
-    /// As a voice the sender counts that node out: it answers it no lease, and others may take from it.
+    /// The node that the sender votes to exclude. It gets no lease from the sender, and its groups may fail over.
     pub out: Option<Seat>,
-    /// [`Agreed::spares`].
+    /// The node that the sender has promised not to vote against; see [`Agreed::spares`].
     pub spares: Option<Seat>,
-    /// Cut off from both other voices, the sender takes its addresses off within this time; 0: only when its lease ends.
+    /// How soon the sender removes its service addresses after losing both other voters. 0 means only when its lease
+    /// expires.
     pub backs_ms: u32,
-    /// From a witness machine: the mark of its book.
+    /// The latest known entry of the witness store. A witness daemon sends its own identity here.
     pub folder: Option<Newest>,
-    /// The sender understands the fields below, honours `spares` in a pair, and follows `Rule::in_force` on a middle step.
+    /// Whether the sender understands the fields below, honours `spares` in a pair, and follows `Rule::in_force` during
+    /// a transition.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub extended: bool,
-    /// The sender holds nothing and hears no other voter. It starts nothing before its peers have heard that this is over.
+    /// Whether the sender holds no group and receives nothing from other voters. It starts no group until its peers
+    /// have seen this flag cleared.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
-    /// From a witness machine: it cannot persist a write grant.
+    /// Set by a witness daemon that cannot persist a write grant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_failed: bool,
     /// The newest value that the sender has written to the witness store. Heartbeat version 7.
@@ -195,7 +211,7 @@ pub struct Challenge {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Response {
     pub value: u32,
-    /// The peer has read the value, and the store has refused it the same name.
+    /// Whether the peer read the value back and, as required, failed to create the same name.
     pub passed: bool,
 }
 
@@ -205,29 +221,31 @@ impl Vote {
     }
 }
 
-/// "Count that node out."
+/// A request to the third voter to exclude a node from the quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Motion {
     pub against: Seat,
     pub cause: Cause,
 }
 
+/// The reason for a request to exclude a node.
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
-    /// It is dead by a sign, before deadtime.
+    /// Fast failure detection has declared the node dead before deadtime.
     Sign,
-    /// It has been silent for deadtime.
+    /// The node has sent no heartbeat for deadtime.
     Silence,
-    /// The sender holds what it took from that node. A witness that was restarted learns its own vote from this.
+    /// The sender already runs groups that failed over from the node. A restarted witness recovers its vote from this.
     Taken,
 }
 
-/// The newest number in a folder.
+/// The latest numbered entry in a witness store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Newest {
-    /// Drawn when the folder was first used.
+    /// The store's identity, chosen at random on first use.
     pub mark: u32,
-    /// 0 while there is none.
+    /// The entry's number, or 0 if the store has no entry yet.
     pub number: u64,
 }

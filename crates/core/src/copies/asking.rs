@@ -1,5 +1,6 @@
-//! When a node asks for the right, and whom; when it says `both` again; and the way of its records to the disk.
-//! Not here: which step is safe (standing.rs), what the copy does meanwhile (steering.rs).
+//! Decides when to request the write grant and when to give it back, and persists the grant records.
+//!
+//! See standing.rs for the safe transitions, and steering.rs for what the replica does meanwhile.
 
 use super::comparing::Promotion;
 use super::{Leave, Replica, Shelf};
@@ -15,17 +16,17 @@ use crate::right::{Arbiter, Asking, Fit, Line, Record, Records};
 use crate::time::Moment;
 use std::time::Duration;
 
-/// A node that is heard gets this long to answer before the witness is asked. Its disk may be full.
+/// How long a reachable peer has to answer a grant request before the witness is asked. The peer's disk may be full.
 pub(super) const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
-/// A node leaves without handing the right over if that takes longer.
+/// How long a shutdown waits for the write grant to pass to the peer.
 const HANDED_WITHIN: Duration = Duration::from_secs(3);
-/// After this time an open question is repeated at the pace of the beats.
+/// How long an unanswered grant request is repeated rapidly. After that, only regular heartbeats carry it.
 const HURRY_FOR: Duration = Duration::from_secs(10);
-/// A question to a folder is under way.
+/// The value of `Replica::folder` while a request to the witness store is in progress.
 const NEVER: Moment = Moment(u64::MAX);
 
 impl Cluster {
-    /// After the groups are settled.
+    /// Updates the role and the grant record of each replica. Must run after the groups are reconciled.
     pub(crate) fn settle_copies(&mut self) {
         if self.replicas().next().is_none() || self.clock.stalls.draining {
             return;
@@ -55,7 +56,8 @@ impl Cluster {
         }
     }
 
-    /// Also for a new hands: nobody knows how far the former one came.
+    /// Asks the hands process to persist the pending records. Repeated after it restarts, since the write may not have
+    /// finished.
     pub(crate) fn write_records(&mut self) {
         if let Shelf::Writing(records) = &self.shelf {
             self.outbox.push(Output::RememberRights { records: records.clone().into_iter().collect() });
@@ -96,7 +98,7 @@ impl Cluster {
         })
     }
 
-    /// Who would speak for a silent node, if the line said `both` now.
+    /// The arbiter to record when the replicas are next in sync. It issues the grant if one node is unreachable.
     pub(super) fn arbiter(&self, copy: &Replica) -> Arbiter {
         match self.witness_mark() {
             Some(mark) => Arbiter::Witness(mark),
@@ -108,15 +110,16 @@ impl Cluster {
 
     fn needs_right(&self, index: usize, copy: &Replica, peer: &Peer) -> Option<Asking> {
         let group = &self.groups[index];
-        // A goodbye hands the right over, so that a planned stop freezes nobody.
+        // Take the grant from a peer that is shutting down, so that a planned stop does not block writes.
         let inherits = peer.is_alive() && peer.is_leaving() && !self.life.is_leaving();
         if group.hold().is_some() || copy.is_asked() && !group.is_stopping() {
             let arbiter = self.arbiter(copy);
-            // Just after its start a daemon has not heard the witness yet.
+            // Wait a deadtime before changing the arbiter: a daemon that has just started has no answer from the
+            // witness yet.
             let settled = self.clock.due(self.life.started + self.deadtime());
             let stale = copy.standing.arbiter() != Some(arbiter) || arbiter == Arbiter::Nobody;
-            let rival = copy.word_of(peer).is_some_and(|word| word.asks != Asking::Nobody);
-            let needs = self.is_troubled(index, copy, peer) || !copy.standing.complete || inherits || rival;
+            let peer_asks = copy.word_of(peer).is_some_and(|word| word.asks != Asking::Nobody);
+            let needs = self.is_troubled(index, copy, peer) || !copy.standing.complete || inherits || peer_asks;
             return (needs || stale && settled).then_some(Asking::AsWriter);
         }
         if matches!(self.promotion(index, copy, peer), Promotion::Pending | Promotion::Refused(_)) {
@@ -144,8 +147,9 @@ impl Cluster {
             Arbiter::Fence | Arbiter::Silence | Arbiter::Nobody => false,
         };
         let ask = standing.ask(if turns { Asking::Arbiter } else { asks }, copy.word_of(peer));
-        let fenced = last.filter(|_| peer.fencing.is_off()).and_then(|last| standing.fenced(last));
-        // Without an arbiter the other node cannot have gone on by itself, nor can one that this life has seen fall silent.
+        let fenced = if peer.fencing.is_off() { last.and_then(|last| standing.fenced(last)) } else { None };
+        // Seizing the grant loses nothing if the peer cannot have gone standalone: there is no arbiter, or the arbiter
+        // is a fence device and this daemon saw the peer fail without asking for the grant.
         let harmless = arbiter == Arbiter::Nobody && copy.line().number > 0 || fenced.is_some();
         match copy.leave {
             Some(_) if silent && harmless => Some(seized()),
@@ -156,12 +160,13 @@ impl Cluster {
         }
     }
 
-    /// The node with the right will not say `both` in a moment. It may not even know that it has the right.
+    /// Whether it is pointless to wait for the peer to give the grant back. The peer may not even know that it has it.
     fn has_no_hope(&self, copy: &Replica, peer: &Peer) -> bool {
         copy.word_of(peer).is_none_or(|word| !word.complete || word.line.number + 1 < copy.line().number)
     }
 
-    /// Without an arbiter a writer keeps the right, so that the death of the other node costs nothing.
+    /// Returns the record that gives the grant back, once the replicas are in sync. Without an arbiter the primary
+    /// keeps the grant, so that a failure of the peer does not block writes.
     fn say_both(&self, index: usize, copy: &Replica, peer: &Peer) -> Option<Record> {
         let (group, arbiter) = (&self.groups[index], self.arbiter(copy));
         let wanted = match group.here() {
@@ -171,12 +176,12 @@ impl Cluster {
             }
             _ => false,
         };
-        // Of two nodes that leave, either may come back first.
+        // If both nodes are shutting down, give the grant back: either of them may be started first.
         let stays = !peer.is_leaving() || self.life.is_leaving();
-        copy.standing.say_both(copy.word_of(peer).filter(|_| wanted && stays)?, arbiter)
+        if wanted && stays { copy.standing.say_both(copy.word_of(peer)?, arbiter) } else { None }
     }
 
-    /// A copy waits for the other machine to be switched off.
+    /// Whether this node needs the write grant and would get it by fencing the peer.
     pub(crate) fn right_awaits_fence(&self, index: usize) -> bool {
         self.replica(index).is_some_and(|(copy, peer)| {
             let counts = copy.last_word(peer).is_some_and(|last| copy.standing.fenced(last).is_some());
@@ -193,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// The witness has told its line of that copy, or could not.
+    /// Records the witness's identity and term for a replica. `answer` is `None` if the request failed.
     pub(crate) fn heard_line(&mut self, id: GroupId, answer: Option<(u32, Line)>) {
         let again = self.clock.now + ANSWERS_WITHIN;
         let copies = self.groups.iter_mut().filter_map(|group| group.copy.as_mut());
@@ -203,7 +208,7 @@ impl Cluster {
         }
     }
 
-    /// When to say the beat again, because a question is open or the other node has an older line.
+    /// When to send an extra heartbeat, because a grant request is unanswered or the peer has an older term.
     pub(crate) fn ask_right_at(&self) -> Option<Moment> {
         let open = |copy: &Replica| {
             let unheard = self.partner().and_then(|peer| copy.word_of(peer)).is_some_and(|w| w.line < copy.line());
@@ -212,7 +217,7 @@ impl Cluster {
         self.replicas().any(open).then(|| self.voice.last_said + HURRY.min(self.keepalive()))
     }
 
-    /// The goodbye waits until the node that stays has the right, or cannot have it.
+    /// Whether the shutdown must still wait for the write grant to pass to the peer.
     pub(crate) fn is_handing_over(&self) -> bool {
         (0..self.groups.len()).filter_map(|index| Some((index, self.replica(index)?))).any(|(index, (copy, peer))| {
             let open = match copy.word_of(peer) {

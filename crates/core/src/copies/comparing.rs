@@ -1,6 +1,6 @@
 //! Compares the data of both nodes before a promotion, where the write grant alone cannot be trusted: no term is recorded, or this
 //! node has just started and its disk may have lost the end of the log. A comparison never replaces the grant.
-//! Not here: the order of two data states (replication.rs).
+//! See replication.rs for how two data states are ordered.
 
 use super::{Leave, Replica};
 use crate::beat::Fitness;
@@ -23,7 +23,7 @@ pub(super) enum Promotion {
     AsUsual,
     /// This node may ask for the first term, even if it is not the home node.
     Preferred,
-    /// A position is still expected.
+    /// Wait: a node has not reported its log position yet.
     Pending,
     Refused(Objection),
 }
@@ -39,13 +39,13 @@ pub(super) enum Objection {
 impl Objection {
     pub(super) fn explain(self, peer: &Peer) -> String {
         let peer = &peer.name;
-        let choose = format!("run on the node whose data should be kept: {AcceptLoss}");
+        let choose = format!("run this on the node whose data you want to keep: {AcceptLoss}");
         match self {
             Objection::PeerIsAhead => format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there"),
             Objection::Diverged => format!("this node and {peer} have different databases or histories; {choose}"),
             Objection::NotComparable => format!(
-                "no record says which node has every commit, and the data cannot be compared with those of {peer}; start the \
-                 database on both nodes, or {choose}"
+                "cannot tell whether this node or {peer} has the latest commits; start the database on both \
+                 nodes, or {choose}"
             ),
         }
     }
@@ -69,7 +69,8 @@ impl Cluster {
         copy.settings.reports && group.is_free() && !peer.holds(group.settings.id) && copy.word_of(peer).is_some()
     }
 
-    /// No term is recorded after setup, but also after the replica was renamed or both state directories were lost.
+    /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
+    /// were lost.
     fn first_promotion(&self, copy: &Replica, peer: &Peer) -> Promotion {
         let is_earlier_version = copy.report_of(peer).is_none();
         let peer_has_term = copy.word_of(peer).is_some_and(|word| word.line.number > 0);
@@ -89,9 +90,10 @@ impl Cluster {
     fn later_promotion(&self, index: usize, copy: &Replica, peer: &Peer) -> Promotion {
         let Some(report) = copy.report_of(peer) else { return Promotion::AsUsual };
         let in_sync = copy.standing.arbiter().is_some();
-        // After a new setup, the record is about earlier data.
+        // After replication is set up again, the grant record still describes the previous data.
         let new_setup = report.data.is_some_and(|data| data.origin) || copy.is_origin() && in_sync;
-        // A longer log usually ends in writes that were never committed, so it is not worth an outage.
+        // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
+        // never committed.
         let fitness = peer.claim(self.groups[index].settings.id).map(|claim| claim.fitness);
         let peer_is_out = peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
         match copy.compare(peer, true) {
@@ -106,7 +108,8 @@ impl Cluster {
         }
     }
 
-    /// A stale peer is ahead only if this node's disk has lost writes. That is rare, so its recovery is not waited for.
+    /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
+    /// too rare to wait for the peer's crash recovery.
     fn promotion_with_grant(&self, copy: &Replica, peer: &Peer) -> Promotion {
         let may_be_ahead = copy.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
         let is_open = || copy.comparing_since.is_none_or(|since| !self.clock.due(since + POSITION_TIMEOUT));
@@ -129,7 +132,7 @@ impl Cluster {
 }
 
 impl Replica {
-    /// Does the peer have everything that is left here, and more? Then it is not stale, whatever the grant says.
+    /// Whether the peer has all of the local log and more. If so, the peer is not stale, whatever the grant says.
     pub(super) fn has_lost_its_log_tail(&self, peer: &Peer) -> bool {
         let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
         both.is_some_and(|(ours, theirs)| theirs.extends(&ours))

@@ -1,5 +1,6 @@
-//! What the right means for a group: whether it may start here, must stop, or cannot come here at all.
-//! Not here: how the right is got (asking.rs).
+//! The effect of the write grant on a group: whether it may start here, must stop, or cannot move here.
+//!
+//! See asking.rs for how the grant is acquired.
 
 use super::comparing::Promotion;
 use super::{Leave, Replica, Shelf};
@@ -10,7 +11,7 @@ use crate::peer::Peer;
 use crate::right::{Asking, Line};
 
 impl Cluster {
-    /// The copy of a group, and the node that has the other one.
+    /// The local replica of a group, and the peer that it replicates with.
     pub(super) fn replica(&self, index: usize) -> Option<(&Replica, &Peer)> {
         self.groups[index].copy.as_ref().zip(self.partner())
     }
@@ -23,7 +24,7 @@ impl Cluster {
         self.groups.iter_mut().find(|group| group.settings.id == id)?.copy.as_mut()
     }
 
-    /// The last doubt before a start.
+    /// The final check before a group starts: this node must have the write grant, persisted.
     pub(crate) fn right_to_start(&self, index: usize) -> Result<(), Doubt> {
         let Some((copy, peer)) = self.replica(index) else { return Ok(()) };
         let has = copy.standing.has_right() && matches!(self.shelf, Shelf::Written);
@@ -31,12 +32,12 @@ impl Cluster {
         if has || copy.is_unruled(peer) { Ok(()) } else { Err(Doubt::NoRight { why: self.awaits_right(index) }) }
     }
 
-    /// The other node has the right, so what runs here of that group must stop.
+    /// Whether the peer has the write grant, in which case the group must stop here.
     pub(crate) fn is_overruled(&self, index: usize) -> bool {
         self.replica(index).is_some_and(|(copy, peer)| copy.standing.is_outdated() && !copy.is_unruled(peer))
     }
 
-    /// This node could not get the right by asking for it.
+    /// Whether the local data are stale, so that a request for the write grant would fail.
     pub(crate) fn is_outdated(&self, index: usize) -> bool {
         let Some((copy, peer)) = self.replica(index) else { return false };
         let group = &self.groups[index];
@@ -46,9 +47,9 @@ impl Cluster {
             // A node that has won the comparison stays a candidate while it waits for the grant.
             Promotion::AsUsual => copy.settings.reports && copy.standing.record.asks != Asking::Nobody,
         };
-        // The data lie on the home at first.
+        // Before the first term, the home node is assumed to have the data.
         let begins = group.settings.home() == Some(&self.settings.me) || copy.settings.risk || !group.is_free();
-        // The other node may have said `both` already, which is on its way to the disk here.
+        // The peer may be one term ahead: it has given the grant back, and this node is still persisting that.
         let is_near = |line: Line| line == copy.line() || line.number == copy.line().number + 1;
         let caught_up = copy.word_of(peer).is_some_and(|word| word.complete && is_near(word.line));
         let lacks = if copy.line().number == 0 {
@@ -61,12 +62,13 @@ impl Cluster {
         lacks && !overridden && !copy.is_unruled(peer)
     }
 
-    /// With `takeover --now`. It counts for as long as that command is under way.
+    /// Sets the override of `takeover --now`, which lasts until that command finishes.
     pub(crate) fn give_leave(&mut self, leave: Option<Leave>) {
         self.groups.iter_mut().filter_map(|group| group.copy.as_mut()).for_each(|copy| copy.leave = leave);
     }
 
-    /// A writer takes the pulse of the other machine, because it stands frozen from the moment at which that dies.
+    /// Whether this node is a primary with a live peer. It then probes the peer's host, because writes block as soon as
+    /// that fails.
     pub(crate) fn writes_with(&self, peer: &Peer) -> bool {
         peer.is_alive() && self.groups.iter().any(|group| group.copy.is_some() && group.has_addresses())
     }

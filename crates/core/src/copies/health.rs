@@ -1,5 +1,5 @@
 //! Whether a replica is ready for a switchover or a failover, according to the scripts of both nodes.
-//! Not here: why a write grant is missing (report.rs).
+//! See report.rs for why a write grant is missing.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -16,7 +16,7 @@ impl Cluster {
         let (copy, peer) = self.replica(index)?;
         let claim = peer.claim(self.groups[index].settings.id)?;
         let runs_well = claim.state == ClaimState::Running && claim.fitness == Fitness::Fit;
-        copy.detail(DetailKind::Blocker).filter(|_| runs_well && self.groups[index].is_free())
+        if runs_well && self.groups[index].is_free() { copy.detail(DetailKind::Blocker) } else { None }
     }
 
     /// The peer's own explanation of why its replica is not ready.
@@ -44,7 +44,7 @@ impl Cluster {
         };
         let step_age = copy.seen.step_since.map(|since| ms(self.clock.now.since(since)));
         let ours = copy.seen.facts.iter().flat_map(|facts| &facts.details).map(|detail| NodeDetail {
-            unchanged_ms: step_age.filter(|_| detail.kind == DetailKind::Step),
+            unchanged_ms: if detail.kind == DetailKind::Step { step_age } else { None },
             ..on(&self.settings.me, detail)
         });
         let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
@@ -68,7 +68,9 @@ impl Cluster {
             }
             None if !copy.is_in_sync(peer) => (Health::Failed, Some("it is not in sync".to_owned())),
             None if copy.seen.trouble.is_some() => (Health::Failed, copy.seen.trouble.clone()),
-            None if copy.seen.fit.is_none() => (Health::Unknown, Some("its script has not answered yet".to_owned())),
+            None if copy.seen.fit.is_none() => {
+                (Health::Unknown, Some("the replica script has not reported its state yet".to_owned()))
+            }
             None => (Health::Healthy, None),
         };
         let subject = format!("the replica of {}", self.groups[index].settings.key);

@@ -1,7 +1,10 @@
-//! The rule of the right, tried exhaustively: two nodes, their copies, an arbiter. There is no clock. Any node may stand still or
-//! die at any moment, and acts on a word of any age. Who confirms a write must have all writes that were ever confirmed.
-//! A node may also ask the witness while the primary runs, so no false verdict of fast failure detection loses a write.
-//! The steps are the shipped ones (`Standing`, `grant`). Not here: when they are taken, and persons (systole-sim).
+//! Exhaustive model check of the write grant, with two nodes, their replicas and an arbiter.
+//!
+//! The invariant: a node that commits a write has every write that was ever committed. There is no clock. A node may
+//! stall or crash at any time, and may act on a message of any age. It may also ask the witness while the primary runs,
+//! which shows that a false positive of fast failure detection loses no write.
+//!
+//! The transitions are the production code (`Standing`, `grant`). systole-sim covers timing and operator overrides.
 
 use super::standing::{Standing, grant};
 use crate::names::GroupId;
@@ -9,33 +12,33 @@ use crate::right::{Arbiter, Asking, CopyWord, Line, Record, Right};
 use crate::vote::Seat;
 use std::collections::BTreeSet;
 
-/// Numbers go so far: the right goes to one node, back to both, and to the other.
+/// The highest term explored: enough for the grant to go to one node, back to both, and to the other node.
 const TOP: u64 = 4;
 const MARK: u32 = 7;
 const WITNESS: Arbiter = Arbiter::Witness(MARK);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mistake {
-    /// `both` is said before the copy is complete.
+    /// The grant is given back before the replica is in sync.
     BothFirst,
-    /// A witness loses its line, and keeps its mark.
+    /// The witness loses its term but keeps its identity.
     Forgetful,
-    /// A node that has asked the witness gives the same number to the other node.
+    /// A node that has asked the witness for a term also grants that term to its peer.
     NoPromise,
-    /// A copy boots as a writer.
+    /// A database boots as a standalone primary.
     BootAlone,
-    /// A writer goes on without asking.
+    /// A primary goes standalone without the grant.
     AsksNobody,
-    /// A node that has heard nothing since its start shoots, and goes on.
+    /// A node that has received no heartbeat since it started fences its peer and takes the grant.
     ShootsBack,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Mode {
-    /// It neither writes nor follows.
+    /// Neither primary nor replicating.
     Off,
     Follows,
-    /// It confirms only what the follower has.
+    /// A synchronous primary, which commits only what the replica has received.
     Both,
     Alone,
 }
@@ -44,12 +47,12 @@ enum Mode {
 struct Node {
     standing: Standing,
     mode: Mode,
-    /// It has every committed write.
+    /// Whether this node has every committed write.
     full: bool,
     heard: Option<CopyWord>,
 }
 
-/// The node that acts, the other one, and the line of the witness.
+/// The acting node, its peer, and the witness's term.
 type State = (Node, Node, Line);
 
 impl Node {
@@ -67,7 +70,7 @@ impl Node {
     }
 }
 
-/// What may become of the line.
+/// Adds the successor states in which the grant protocol takes a step.
 fn agree((me, he, kept): State, seat: Seat, arbiter: Arbiter, mistake: Option<Mistake>, next: &mut Vec<State>) {
     let (standing, other) = (me.standing, Seat(seat.0 ^ 1));
     let mut hasty = standing;
@@ -84,7 +87,7 @@ fn agree((me, he, kept): State, seat: Seat, arbiter: Arbiter, mistake: Option<Mi
         records.into_iter().flatten().filter(|r| r.line.number <= TOP).map(|record| (me.with(record), he, kept)),
     );
     next.push((Node { heard: Some(he.standing.word(GroupId(0))), ..me }, he, kept));
-    // The witness hears words of any age too.
+    // The witness may also receive an outdated heartbeat.
     let words = [Some(standing.word(GroupId(0))), he.heard].into_iter().flatten();
     next.extend(words.filter_map(|word| grant(MARK, kept, seat, word)).map(|line| (me, he, line)));
     let unheard = CopyWord { copy: GroupId(0), line: Line::UNKNOWN, asks: Asking::Nobody, complete: false };
@@ -102,10 +105,10 @@ fn agree((me, he, kept): State, seat: Seat, arbiter: Arbiter, mistake: Option<Mi
     }
 }
 
-/// What may become of the copies.
+/// Adds the successor states in which a database changes its mode or data.
 fn work((me, he, kept): State, seat: Seat, mistake: Option<Mistake>, next: &mut Vec<State>) {
     let mut turn = |me: Node| next.push((me, he, kept));
-    // The daemon alone is started anew, or the machine.
+    // Restart only the daemon, reboot the node, or stop only the database.
     turn(me.restarted(seat));
     turn(Node { mode: Mode::Off, ..me.restarted(seat) });
     turn(Node { mode: Mode::Off, ..me });
@@ -131,7 +134,7 @@ fn work((me, he, kept): State, seat: Seat, mistake: Option<Mistake>, next: &mut 
     }
 }
 
-/// All states, unless a committed write is lost in one.
+/// Returns all reachable states, or `None` if any of them loses a committed write.
 fn explore(arbiter: Arbiter, mistake: Option<Mistake>) -> Option<BTreeSet<State>> {
     let record = Record { line: Line { number: 1, right: Right::Both(arbiter) }, ..Record::UNKNOWN };
     let node = |seat, mode| Node { standing: Standing::booted(Seat(seat), record), mode, full: true, heard: None };

@@ -1,5 +1,4 @@
-//! What people are told of a copy: how it stands, why this node has not the right, and what a takeover may lose.
-//! Not here: what follows for the group (asking.rs, steering.rs).
+//! Replica status for operators: the sync state, why the write grant is missing, and what a forced takeover may lose.
 
 use super::asking::ANSWERS_WITHIN;
 use super::comparing::Promotion;
@@ -17,15 +16,18 @@ impl Cluster {
     pub(super) fn tell_of_copy(&mut self, index: usize, change: CopyChange) {
         let Some((copy, peer)) = self.replica(index) else { return };
         let (group, node, number) = (&self.groups[index], peer.name.clone(), copy.line().number);
-        // Each move leaves the other copy behind for a moment, and the move has been told.
+        // Every move leaves the replica briefly out of sync. The move has been reported, so raise no alarm.
         let moved = self.clock.now.since(group.account.since) < ANSWERS_WITHIN * 2;
         let change = if change == CopyChange::Alone && moved { CopyChange::Began } else { change };
         self.tell(Event::Copy { group: group.settings.id, key: group.settings.key.clone(), node, number, change });
     }
 
-    /// Why this node cannot get the right by asking for it.
+    /// Explains why the local data are too stale for this node to get the write grant.
     pub(crate) fn why_outdated(&self, index: usize) -> Option<String> {
-        let (copy, peer) = self.replica(index).filter(|_| self.is_outdated(index))?;
+        if !self.is_outdated(index) {
+            return None;
+        }
+        let (copy, peer) = self.replica(index)?;
         let (other, serves) = (&peer.name, peer.holds(self.groups[index].settings.id));
         if let Promotion::Refused(objection) = self.promotion(index, copy, peer) {
             return Some(objection.explain(peer));
@@ -37,21 +39,23 @@ impl Cluster {
             ));
         }
         let loses = match copy.last_word(peer) {
-            _ if serves => return Some(format!("its copy here has not caught up with that of {other}")),
-            _ if copy.line().number == 0 => "nothing is known of its copy here, which may lack anything".to_owned(),
+            _ if serves => return Some(format!("the replica on this node has not caught up with {other}")),
+            _ if copy.line().number == 0 => {
+                "the replica on this node is not known to have ever been in sync".to_owned()
+            }
             Some(word) if word.complete => format!(
-                "{other} had the right to go on alone; both copies were complete when it was heard last, so only what it has \
-                 confirmed since is missing here"
+                "{other} was allowed to write without its replica; the replica on this node was in sync at the \
+                 last contact, so it lacks only writes committed since then"
             ),
-            _ => format!("its copy here is outdated: it lacks whatever {other} has confirmed alone"),
+            _ => format!("the replica on this node is stale: it lacks the writes that {other} committed without it"),
         };
-        Some(format!("{loses}; bring it back on {other}, or serve without that: {AcceptLoss}"))
+        Some(format!("{loses}; bring the service back on {other}, or accept the data loss with: {AcceptLoss}"))
     }
 
-    /// Why the right does not come; nothing for as long as an answer usually takes.
+    /// Explains why the write grant has not arrived. `None` while the delay is still normal.
     pub(crate) fn awaits_right(&self, index: usize) -> Option<String> {
         let (copy, peer) = self.replica(index)?;
-        // An override gets its own time, however long the group has waited before it.
+        // An operator's override restarts the timeout, however long the group has already waited.
         let overridden_at = asked_at(self, index).filter(|_| copy.leave.is_some());
         let since = copy.changed.max(self.groups[index].account.since).max(overridden_at.unwrap_or_default());
         if copy.leave.is_some() && !self.clock.due(since + self.deadtime())
@@ -60,7 +64,9 @@ impl Cluster {
             return None;
         }
         if !matches!(self.shelf, Shelf::Written) {
-            return Some("the right to go on alone cannot be written to the state directory".to_owned());
+            return Some(
+                "cannot save the write grant: check that the state directory is writable and not full".to_owned(),
+            );
         }
         if self.promotion(index, copy, peer) == Promotion::Pending {
             return Some(format!(
@@ -73,22 +79,34 @@ impl Cluster {
 
     fn unanswered(&self, copy: &Replica, peer: &Peer) -> Option<String> {
         let other = &peer.name;
-        let gone_on =
-            format!("{other} may have gone on alone; to serve without what it has confirmed then: {AcceptLoss}");
+        let gone_on = format!(
+            "{other} may have committed writes that this node lacks; to continue and lose them, run: \
+                 {AcceptLoss}"
+        );
         Some(match copy.standing.arbiter()? {
             _ if copy.standing.record.asks == Asking::Nobody && copy.line().number > 0 => return None,
             _ if peer.is_alive() && copy.last_word(peer).is_none() => {
-                format!("{other} knows no such copy: make haresources, script and version the same on both nodes")
+                format!(
+                    "{other} does not have this replica configured: use the same haresources, replica script \
+                     and Systole version on both nodes"
+                )
             }
-            Arbiter::Witness(_) => format!("neither {other} nor the witness gives the right to go on alone; {gone_on}"),
-            _ if peer.is_alive() => format!("{other} does not give the right to go on alone: look at its log"),
+            Arbiter::Witness(_) => {
+                format!("neither {other} nor the witness has allowed this node to write without its replica; {gone_on}")
+            }
+            _ if peer.is_alive() => {
+                format!("{other} has not allowed this node to write without its replica: check the log on {other}")
+            }
             Arbiter::Fence if copy.last_word(peer).is_some_and(|last| copy.standing.fenced(last).is_some()) => {
                 self.unfenced(peer)?
             }
             Arbiter::Nobody if copy.line().number > 0 => {
-                format!("{other} is silent, and nobody speaks for it; if it is off for certain: {TakeoverNow}")
+                format!(
+                    "{other} is unreachable, and there is no witness or fence device to confirm that it is \
+                     down; if you are sure that it is off, run: {TakeoverNow}"
+                )
             }
-            _ => format!("{other} is not heard; {gone_on}"),
+            _ => format!("{other} is unreachable; {gone_on}"),
         })
     }
 
@@ -120,10 +138,11 @@ impl Replica {
     /// The error of a primary that has the grant but cannot switch to standalone, so that its commits still wait.
     fn standalone_failure(&self) -> Option<String> {
         let is_pending = self.settings.reports && self.seen.writes && self.is_alone() && self.fit().is_none();
-        self.seen.trouble.clone().filter(|_| is_pending)
+        if is_pending { self.seen.trouble.clone() } else { None }
     }
 
-    /// Do both nodes have every commit? A peer with a later term knows better: this node may be unable to persist that term.
+    /// Whether both nodes have every commit. A peer with a later term is trusted, because this node may be unable to
+    /// persist that term.
     pub(super) fn is_in_sync(&self, peer: &Peer) -> bool {
         match self.word_of(peer) {
             Some(word) if word.line.number > self.line().number && word.line.right != self.standing.own_right() => {

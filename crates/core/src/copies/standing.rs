@@ -1,20 +1,22 @@
-//! The rule of the right: from which record to which. Any of these steps is safe at any moment, on a word of any age; only
-//! `seize` is not. Not here: when a step is wanted (asking.rs).
+//! The state machine of the write grant.
+//!
+//! Every transition except `seize` is safe at any time and with a peer message of any age. See asking.rs for when each
+//! is taken.
 
 use crate::names::GroupId;
 use crate::right::{Arbiter, Asking, CopyWord, Line, Record, Right};
 use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 
-/// A right that is seized skips this count of numbers or more, to be ahead of whatever the other node has counted meanwhile.
+/// Seizing the grant skips at least this many terms, to get ahead of any term that the peer has reached meanwhile.
 const JUMP: u64 = 1000;
 
-/// Where one node stands.
+/// One node's view of the write grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Standing {
     me: Seat,
     pub(crate) record: Record,
-    /// The other copy has every confirmed write. Not on disk: after a start only the line says so.
+    /// Whether the peer has every committed write. Not persisted: after a restart it is derived from the term.
     pub(crate) complete: bool,
 }
 
@@ -39,7 +41,7 @@ impl Standing {
         self.record.line.right == Right::Of(self.other())
     }
 
-    /// Nothing unless the line says `both`.
+    /// The arbiter of the current term. `None` while one node has the grant.
     pub(crate) fn arbiter(&self) -> Option<Arbiter> {
         if let Right::Both(arbiter) = self.record.line.right { Some(arbiter) } else { None }
     }
@@ -52,17 +54,20 @@ impl Standing {
         Line { number: self.record.line.number + 1, right }
     }
 
-    /// A node that has missed a seizure, or knew nothing, may have confirmed what the other one lacks.
+    /// The record after adopting a term. If this node was overridden or had no record, it may have commits that the
+    /// peer lacks, so its data are marked to be set aside.
     fn following(&self, line: Line) -> Record {
         let before = self.record.line.number;
         let overridden = self.record.aside || self.has_right() || before == 0 || line.number > before + 2;
         Record { line, asks: Asking::Nobody, aside: overridden && line.right == Right::Of(self.other()) }
     }
 
-    /// What the word of the other node makes of the record. `holds`: this node has the group, and gives nothing.
+    /// The new record, if the peer's announcement changes it. A node that `holds` the group never gives the peer the
+    /// grant.
     pub(crate) fn heard(&self, other: CopyWord, holds: bool) -> Option<Record> {
         let Record { line, asks, aside } = self.record;
-        // A node that has lost its disk may have lost its data too, so it believes nothing in its own favour.
+        // A node that lost its state may have lost its data too, so accept a favourable term only if it directly
+        // follows ours.
         let is_next = other.line.number == line.number + 1;
         let believed = match other.line.right {
             Right::Of(seat) if seat == self.me => is_next && asks != Asking::Nobody,
@@ -79,45 +84,47 @@ impl Standing {
         }
     }
 
-    /// The first number is asked for only where the other node knows none either.
+    /// The record that requests the grant. The first term may be requested only if the peer has no term either.
     pub(crate) fn ask(&self, asks: Asking, other: Option<CopyWord>) -> Option<Record> {
         let new = self.record.asks == Asking::Nobody || self.record.asks < asks && asks == Asking::Arbiter;
         let may = self.record.line.number > 0 || other.is_some_and(|word| word.line.number == 0);
-        self.arbiter().filter(|_| new && may).map(|_| Record { asks, ..self.record })
+        (new && may && self.arbiter().is_some()).then_some(Record { asks, ..self.record })
     }
 
-    /// The newest line of the witness with that mark.
+    /// The new record, if the term reported by the witness with identity `mark` decides our request.
     pub(crate) fn answered(&self, mark: u32, line: Line) -> Option<Record> {
         let asked = self.record.asks == Asking::Arbiter && self.arbiter() == Some(Arbiter::Witness(mark));
         let lost = line.number > self.record.line.number && line.right == Right::Of(self.other());
         (asked && (lost || line == self.next(Right::Of(self.me)))).then(|| self.following(line))
     }
 
-    /// The other machine is off. `last` is what it said last to this life: it may have shot this node before, and won.
+    /// The record that takes the grant once the peer is fenced. `last` is the peer's last announcement to this daemon;
+    /// it must rule out that the peer fenced this node first and took the grant.
     pub(crate) fn fenced(&self, last: CopyWord) -> Option<Record> {
         let before = last.line.number <= self.record.line.number && last.asks == Asking::Nobody;
         let asked = self.record.asks != Asking::Nobody && self.arbiter() == Some(Arbiter::Fence);
         (asked && before).then(|| self.write_on())
     }
 
-    /// The next number. Where silence alone gives it to a writer, the taker on the other side seizes a higher one.
+    /// Takes the grant in the next term. If a primary does so on a timeout alone, a standby across the partition seizes
+    /// a higher term and wins.
     pub(crate) fn write_on(&self) -> Record {
         self.following(self.next(Right::Of(self.me)))
     }
 
-    /// A person, or `alone=yes`, takes the right without any proof.
+    /// Takes the grant without proof of safety, for an operator's override or `alone=yes`.
     pub(crate) fn seize(&self, above: u64) -> Record {
         let number = (self.record.line.number.max(above) / JUMP + 2) * JUMP + u64::from(self.me.0);
         self.following(Line { number, right: Right::Of(self.me) })
     }
 
-    /// The other node must know this line, so that it can believe the next one.
+    /// Gives the grant back. The peer must know the current term, or it would not accept the next one.
     pub(crate) fn say_both(&self, other: CopyWord, arbiter: Arbiter) -> Option<Record> {
         let both = self.has_right() && self.complete && other.line == self.record.line;
         both.then(|| self.following(self.next(Right::Both(arbiter))))
     }
 
-    /// True if writes may be confirmed alone from now on.
+    /// Switches to standalone if this node has the grant. Returns whether it may commit without its replica.
     pub(crate) fn go_alone(&mut self) -> bool {
         self.complete &= !self.has_right();
         self.has_right()
@@ -132,7 +139,7 @@ impl Standing {
     }
 }
 
-/// The line that a witness keeps next, where the node on that seat says this word. Each number is given once.
+/// The witness's next term, if it grants the request of node `seat`. Each term is granted at most once.
 pub(crate) fn grant(mark: u32, kept: Line, seat: Seat, word: CopyWord) -> Option<Line> {
     let asked = word.asks == Asking::Arbiter && word.line.right == Right::Both(Arbiter::Witness(mark));
     (asked && kept.number <= word.line.number).then(|| Line { number: word.line.number + 1, right: Right::Of(seat) })

@@ -1,5 +1,6 @@
-//! What the copy of this node is to do: confirm with the other one or alone, or follow. And what its reports are worth.
-//! Not here: the right (asking.rs), running the verbs (hands).
+//! Chooses the role of the local replica (synchronous, standalone or rejoining) and evaluates its reports.
+//!
+//! See asking.rs for the write grant. The hands process runs the replica script.
 
 use super::{Replica, Shelf};
 use crate::beat::{Claim, ClaimState, Fitness};
@@ -12,11 +13,12 @@ use crate::replication::DetailKind;
 use crate::right::{Fit, Role, Sight, Steer};
 use std::time::Duration;
 
-/// A writer waits for a copy that is no further behind than this.
+/// The primary replicates synchronously once the replica lags by no more than this.
 const NEAR_BYTES: u64 = 16 << 20;
-/// A group that is being started stays with both copies for this long. If its start fails meanwhile, it can go back.
+/// How long a starting group avoids going standalone, so that it can move back if the start fails.
 const TRIAL: Duration = Duration::from_secs(1);
-/// A handler waits this long beyond deadtime. Then the copy stays frozen, and is let go when the right has come.
+/// How long beyond deadtime a replication handler waits for the grant. After that, writes stay blocked until the grant
+/// arrives.
 const HANDLER_WAITS: Duration = Duration::from_secs(10);
 const HANDLERS_MAX: usize = 64;
 
@@ -25,22 +27,22 @@ impl Replica {
         self.steer.unwrap_or_default().role
     }
 
-    /// What was found since the newest steer was carried out.
+    /// The sync state, if it was observed after the latest instruction took effect.
     pub(super) fn fit(&self) -> Option<Fit> {
         self.seen.fit.filter(|(serial, _)| Some(*serial) == self.steer.map(|steer| steer.serial)).map(|(_, fit)| fit)
     }
 
-    /// Its writes wait for a copy that does not come.
+    /// Whether this is a primary whose replica is disconnected or far behind.
     pub(super) fn is_apart(&self) -> bool {
         self.seen.writes && self.seen.fit.is_some_and(|(_, fit)| fit > Fit::Behind(NEAR_BYTES))
     }
 
-    /// A handler waits.
+    /// Whether a replication handler is waiting for the write grant.
     pub(super) fn is_asked(&self) -> bool {
         !self.handlers.is_empty()
     }
 
-    /// The questions of all handlers that wait, for the caller to answer.
+    /// Removes all pending handler requests. The caller must answer them.
     pub(crate) fn take_handlers(&mut self) -> impl Iterator<Item = AskId> {
         self.handlers.drain(..).map(|(id, _)| id)
     }
@@ -62,7 +64,7 @@ impl Cluster {
         copy.verified |= writes || fit == Ok(Fit::Complete);
         let seen = &mut copy.seen;
         seen.facts = Some(*facts);
-        let before = seen.fit.filter(|_| seen.writes == writes);
+        let before = if seen.writes == writes { seen.fit } else { None };
         (seen.writes, seen.fit) = (writes, fit.as_ref().ok().map(|fit| (serial, *fit)).or(before));
         seen.trouble = fit.err();
         if urgent {
@@ -70,12 +72,13 @@ impl Cluster {
         }
     }
 
-    /// Its machine is gone, or has just stopped answering.
+    /// Whether the peer is dead, has shut down, or has just stopped responding.
     pub(super) fn misses(&self, peer: &Peer) -> bool {
         peer.is_gone() || self.first_sign(peer).is_some()
     }
 
-    /// Should the writer go on alone? Not while it is on its way to the other node, which that would make outdated.
+    /// Whether the primary should go standalone. Never while the group is moving to the peer, whose data would become
+    /// stale.
     pub(super) fn is_troubled(&self, index: usize, copy: &Replica, peer: &Peer) -> bool {
         let group = &self.groups[index];
         let stays = group.hold().filter(|_| copy.seen.writes && self.fitness(index) != Fitness::NoCarrier);
@@ -87,7 +90,7 @@ impl Cluster {
     pub(super) fn steer(&mut self, index: usize) {
         let Some((copy, peer)) = self.replica(index) else { return };
         let (role, mut standing) = (self.role(index, copy, peer), copy.standing);
-        // A node that has lost its disk may have lost its data with it.
+        // A peer that is several terms behind has lost its state, and perhaps its data too.
         let lags = copy.word_of(peer).is_some_and(|word| word.line.number + 1 < copy.line().number);
         let both = if copy.seen.writes { role == Role::Both } else { self.groups[index].is_free() };
         match copy.fit().filter(|_| role == copy.role()) {
@@ -105,7 +108,7 @@ impl Cluster {
         let comparing = self.is_comparing(index, copy, peer);
         let group = self.groups[index].settings.id;
         let Some(copy) = &mut self.groups[index].copy else { return };
-        copy.comparing_since = copy.comparing_since.or(Some(self.clock.now)).filter(|_| comparing);
+        copy.comparing_since = comparing.then_some(copy.comparing_since.unwrap_or(self.clock.now));
         if std::mem::replace(&mut copy.standing, standing) != standing {
             self.voice.speak_now();
         }
@@ -134,9 +137,10 @@ impl Cluster {
     fn role(&self, index: usize, copy: &Replica, peer: &Peer) -> Role {
         let (group, standing) = (&self.groups[index], &copy.standing);
         if group.is_free() {
-            // A node that knows both copies to be complete may say so at any moment, and then nothing must be half made here.
+            // Rejoin only if the peer reports this replica as out of sync. Otherwise it may give the grant back in the
+            // middle of the rejoin.
             let behind = copy.last_word(peer).is_some_and(|word| word.line == copy.line() && !word.complete);
-            // A copy that is still being started is no writer that one could follow.
+            // Do not rejoin before the peer's database has been promoted.
             let promoted = copy.report_of(peer).is_some_and(|report| report.primary);
             let starts = |claim: &Claim| !promoted && matches!(claim.state, ClaimState::Want | ClaimState::Starting);
             let early =
@@ -167,16 +171,17 @@ impl Cluster {
         }
     }
 
-    /// The copy has lost the other one, stands frozen, and asks by itself whether it may go on.
+    /// Handles a replication handler that has lost its peer and asks to continue standalone. `None` means that the
+    /// answer follows later.
     pub(crate) fn asked_to_outdate(&mut self, id: AskId, key: &str) -> Option<Answer> {
         let until = self.clock.now + self.deadtime() + HANDLER_WAITS;
         let refused = |why: String| Some(Answer::Refused { why });
         let group = self.groups.iter_mut().find(|group| group.settings.key == key);
         let Some((free, copy)) = group.and_then(|group| Some((group.is_free(), group.copy.as_mut()?))) else {
-            return refused(format!("no group {key} has a copy here"));
+            return refused(format!("there is no replicated group named {key} on this node"));
         };
         if free || copy.handlers.len() >= HANDLERS_MAX {
-            return refused(format!("{} is not the writer of {key}", self.settings.me));
+            return refused(format!("{} is not the primary of {key}", self.settings.me));
         }
         copy.handlers.push((id, until));
         None
@@ -186,11 +191,13 @@ impl Cluster {
         if !self.groups[index].copy.as_ref().is_some_and(Replica::is_asked) {
             return;
         }
-        let why = self.awaits_right(index).unwrap_or_else(|| "the right has not come".to_owned());
+        let why = self
+            .awaits_right(index)
+            .unwrap_or_else(|| "this node has not been allowed to write without its replica".to_owned());
         let over = self.groups[index].is_free() || self.groups[index].is_stopping() || self.is_overruled(index);
         let Some(copy) = &mut self.groups[index].copy else { return };
         for (id, _) in copy.handlers.extract_if(.., |(_, until)| alone || over || self.clock.due(*until)) {
-            let said = format!("{} may go on alone", self.settings.me);
+            let said = format!("{} may write without its replica", self.settings.me);
             let answer = if alone { Answer::Done { said } } else { Answer::Refused { why: why.clone() } };
             self.outbox.push(Output::Answer { id, answer });
         }

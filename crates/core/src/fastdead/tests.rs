@@ -1,4 +1,4 @@
-//! The early verdict time for what was observed.
+//! Tests of the adaptive failure timeout.
 #![allow(clippy::unwrap_used)]
 
 use super::{FastDead, LEARNT_S, Observed};
@@ -37,7 +37,7 @@ fn an_answer_that_takes_half_a_second_comes_before_the_verdict() {
 
 #[test]
 fn twice_the_worst_stall_is_survived_and_never_more_than_deadtime_is_waited() {
-    // Ten beats a second late at worst: a stall of two seconds is no death.
+    // Heartbeats were at most one second late, so a stall of two seconds is tolerated.
     assert_eq!(timing(200, 10_000).early_verdict(worst(1200), 0.0), Some(ms(2200)));
     assert_eq!(timing(200, 10_000).early_verdict(worst(5100), 0.0), None);
     assert_eq!(timing(200, 700).early_verdict(worst(210), 0.0), None, "the floor is above deadtime");

@@ -1,10 +1,9 @@
-//! Heartbeat's two bits, turned so that nobody has to ask whose view they are in.
-//! Not here: what is done with them.
+//! Heartbeat's `local` and `foreign` resource sets, always expressed from this node's point of view.
 
 use crate::message::Hold;
 use serde::{Deserialize, Serialize};
 
-/// A set of the two halves of haresources, named by whose home they are. The peer's `local` is our `theirs`.
+/// A selection from the two halves of haresources: our home groups and the peer's. The peer's `local` is our `theirs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Halves {
     /// Groups whose home is this node.
@@ -19,7 +18,7 @@ impl Halves {
     pub(crate) const THEIRS: Halves = Halves { ours: false, theirs: true };
     pub(crate) const ALL: Halves = Halves { ours: true, theirs: true };
 
-    /// What we mean by the word.
+    /// Interprets a resource set in a message from this node.
     pub(crate) fn as_we_say(hold: Hold) -> Halves {
         match hold {
             Hold::None => Halves::NONE,
@@ -29,7 +28,7 @@ impl Halves {
         }
     }
 
-    /// What the peer means by the word.
+    /// Interprets a resource set in a message from the peer.
     pub(crate) fn as_they_say(hold: Hold) -> Halves {
         Halves::as_we_say(hold).mirrored()
     }
@@ -38,7 +37,7 @@ impl Halves {
         Halves { ours: self.theirs, theirs: self.ours }
     }
 
-    /// The word, as we say it.
+    /// Converts to the protocol value from this node's point of view.
     pub(crate) fn in_our_words(self) -> Hold {
         match (self.ours, self.theirs) {
             (false, false) => Hold::None,
@@ -48,7 +47,7 @@ impl Halves {
         }
     }
 
-    /// The word, as the peer says it.
+    /// Converts to the protocol value from the peer's point of view.
     pub(crate) fn in_their_words(self) -> Hold {
         self.mirrored().in_our_words()
     }
@@ -69,7 +68,7 @@ impl Halves {
         self == Halves::NONE
     }
 
-    /// Is the half of a group in it? `is_ours`: its home is this node.
+    /// Whether the set contains a group. `is_ours` says whether this node is the group's home node.
     pub(crate) fn has(self, is_ours: bool) -> bool {
         if is_ours { self.ours } else { self.theirs }
     }

@@ -1,5 +1,4 @@
-//! What a Heartbeat says, and what follows from it at once.
-//! Not here: what has to wait for groups or for the clock.
+//! Handles resource messages from a legacy peer. See protocol.rs for the steps that wait for groups or timers.
 
 use crate::cluster::Cluster;
 use crate::heartbeat::{Halves, Old, Phase, Report, Step};
@@ -9,7 +8,7 @@ use crate::output::{Event, StandbyStep};
 use crate::settings::Failback;
 
 impl Cluster {
-    /// A message of the old protocol, fresh and in its place. From a peer that speaks claims it means nothing.
+    /// Handles a legacy message that has passed the replay checks. Ignored if the sender runs Systole.
     pub(crate) fn heard_old(&mut self, from: &NodeName, at: Sequence, body: Body) {
         if self.old_peer() != Some(from) || self.life.is_leaving() {
             return;
@@ -40,7 +39,8 @@ impl Cluster {
         self.old = Some(old);
     }
 
-    /// `legacy` on one side alone: each speaks past the other, and somebody has to be told.
+    /// Reports a configuration mismatch if only one node has `auto_failback legacy`, since each would ignore the
+    /// other's messages.
     fn compare_modes(&mut self, from: &NodeName, body: &Body) {
         let legacy = self.settings.failback == Failback::Legacy;
         let differs = match body {

@@ -1,5 +1,6 @@
-//! What Heartbeat's ipfail does, beside a Heartbeat: of two nodes the one that reaches fewer ping nodes gives up. Not
-//! here: the pings themselves (node/pings.rs).
+//! Emulates Heartbeat's ipfail for a legacy peer: the node that reaches fewer ping nodes releases its groups.
+//!
+//! See node/pings.rs for the pings.
 
 use crate::cluster::Cluster;
 use crate::heartbeat::{Halves, Old};
@@ -7,19 +8,19 @@ use crate::message::Body;
 use crate::names::NodeName;
 use std::time::Duration;
 
-/// The name of the program, whose part we play.
+/// The name of the Heartbeat client that this module emulates.
 const IPFAIL: &str = "ipfail";
-/// ipfail's own delay between being told and giving up; the other side may find out meanwhile that it is no better off.
+/// ipfail's delay before it releases its groups. Meanwhile the peer may find that its connectivity is no better.
 const DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// ipfail asks whether it has a counterpart before it says anything.
+    /// Answers a client status query. The peer's ipfail sends nothing until it knows that ipfail runs here too.
     pub(crate) fn answer_client(&mut self, from: &NodeName, client: String, asker: String) {
         let online = client == IPFAIL && !self.settings.pings.is_empty();
         self.say_to(from, Body::RespondClient { client, asker, online });
     }
 
-    /// The other side says how many it reaches. Without ping nodes of our own we know nothing and say nothing.
+    /// Compares the peer's count of reachable ping nodes with ours. Does nothing if none are configured here.
     pub(crate) fn compare_pings(&mut self, old: &mut Old, from: &NodeName, theirs: u64) {
         let ours = u64::try_from(self.pings.reached()).unwrap_or(u64::MAX);
         if self.settings.pings.is_empty() {
@@ -35,7 +36,8 @@ impl Cluster {
         }
     }
 
-    /// Tells a change, and gives up once we have been the poorer side for the delay.
+    /// Sends our ping count when it changes, and offers all groups to the peer once it has been lower than the peer's
+    /// for [`DELAY`].
     pub(crate) fn weigh_pings(&mut self, old: &mut Old) {
         if std::mem::take(&mut self.pings.changed)
             && let Some(peer) = self.old_peer().cloned()

@@ -1,5 +1,4 @@
-//! `auto_failback legacy` beside a Heartbeat: no halves, every group is asked for by its key.
-//! Not here: the modes with `on` and `off`.
+//! `auto_failback legacy` with a legacy peer: each group is requested individually by its key.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -8,17 +7,18 @@ use crate::message::{Body, NodeState};
 use crate::names::{GroupId, NodeName};
 
 impl Old {
-    /// Is the group ours as far as the two have spoken of it?
+    /// Whether the protocol has assigned the group to this node.
     pub(crate) fn grants(&self, id: GroupId) -> bool {
         self.single.get(&id) == Some(&Single::Granted)
     }
 }
 
 impl Cluster {
-    /// Asks for our own groups, and answers once what the peer wants is released.
+    /// Requests our home groups, and answers each of the peer's requests once that group is released.
     pub(crate) fn settle_singles(&mut self, old: &mut Old, peer: NodeState) {
         let now = self.clock.now;
-        // After a silence it gives everything up and asks for its own. One that had not missed us has it still, and asks for nothing.
+        // After a partition, Heartbeat restarts and requests its home groups. If it never declared us dead, it still
+        // runs them and sends no request, so release them here.
         let stayed = old.had_not_missed_us(&self.clock);
         for index in 0..self.groups.len() {
             let (id, here) = (self.groups[index].settings.id, self.groups[index].here());
@@ -54,7 +54,7 @@ impl Cluster {
         let known = |c: &Cluster, key: &str| c.groups.iter().position(|g| g.settings.key == key);
         match body {
             Body::IpRequest { key } => {
-                // Only the home of a group may ask for it; anybody else would be given what is not his.
+                // Only the home node of a group may request it.
                 let Some(index) = known(self, &key) else { return };
                 if self.groups[index].settings.home() == Some(from) {
                     let we_own = self.groups[index].here().is_held();

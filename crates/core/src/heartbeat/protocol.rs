@@ -1,5 +1,6 @@
-//! Beside a Heartbeat: its resource protocol, spoken to a peer that knows no claims. Here protocol and groups meet. Not
-//! here: the book-keeping (heartbeat.rs), numbering, acknowledging and asking again.
+//! Connects Heartbeat's resource protocol to the groups of this node.
+//!
+//! See heartbeat.rs for the protocol state, and peer/retransmission.rs for acknowledgements.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -15,7 +16,7 @@ use crate::settings::Failback;
 use crate::time::Moment;
 
 impl Cluster {
-    /// The peer, if this is a pair and the other one is alive and a Heartbeat.
+    /// The peer's name, if this is a pair and the peer is alive and runs Heartbeat.
     pub(crate) fn old_peer(&self) -> Option<&NodeName> {
         let mut peers = self.peers.values();
         match (peers.next(), peers.next()) {
@@ -24,7 +25,7 @@ impl Cluster {
         }
     }
 
-    /// Brings the protocol forward as far as peer, groups and clock allow.
+    /// Advances the legacy protocol as far as the peer, the groups and the timers allow.
     pub(crate) fn settle_old(&mut self) {
         let Some(peer) = self.partner() else { return };
         match peer.presence {
@@ -57,8 +58,8 @@ impl Cluster {
         self.old = Some(old);
     }
 
-    /// Until when a Heartbeat that comes back after a split may take to give up and go: it waits two seconds, and its
-    /// scripts take their time.
+    /// The deadline for a legacy peer to release its groups and restart after a partition. It waits two seconds, then
+    /// runs its stop scripts.
     pub(crate) fn heal(&self) -> Moment {
         self.clock.now + self.deadtime() + PATIENCE
     }
@@ -70,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// From `starting` to a settled half (8.2 a to g).
+    /// Advances the join sequence, from sending `starting` to being stable.
     fn join(&mut self, old: &mut Old, peer: NodeState) {
         let now = self.clock.now;
         if old.phase == Phase::Stable && old.introduces_itself(&self.clock) {
@@ -86,8 +87,8 @@ impl Cluster {
                 old.phase = Phase::Starting { since: now };
                 self.say_old(Body::Starting);
             }
-            // Heartbeat waits ten seconds here, because it cannot know whether more is to come. We know as soon as
-            // the peer is active and has told what it holds.
+            // Heartbeat always waits ten seconds here for further reports. That is unnecessary once the peer is active
+            // and has reported what it holds.
             Phase::Received { since } if peer == NodeState::Active || self.clock.due(since + PATIENCE) => {
                 self.become_stable(old);
             }
@@ -100,7 +101,7 @@ impl Cluster {
         self.report_old(old, None);
     }
 
-    /// The steps of a handover that wait for groups or for the clock (8.4).
+    /// Performs the handover steps that wait for groups or timers.
     fn hand_over(&mut self, old: &mut Old) {
         let now = self.clock.now;
         match old.handover {
@@ -116,14 +117,15 @@ impl Cluster {
                     self.say_old(body);
                 }
             }
-            // The other one would take all of them, also what could not be stopped here. So the others go on here.
+            // A group failed to stop, and the peer would start it along with the rest. Cancel the handover and keep
+            // them all.
             Handover::Giving { halves } if self.is_stuck(halves) => {
                 old.takes_back(halves);
                 self.report_old(old, None);
             }
             Handover::Acquiring { halves } if self.is_up(halves) => {
                 if let Some(body) = old.acquired() {
-                    // Heartbeat expects the word before the report.
+                    // Heartbeat expects `done` before the resource report.
                     self.say_old(body);
                     self.report_old(old, None);
                     self.tell_standby(halves.in_their_words(), StandbyStep::Acquired, true);
@@ -139,17 +141,18 @@ impl Cluster {
         }
     }
 
-    /// Everything that makes a half move by itself.
+    /// Starts automatic moves: after a split brain, after a local failure, and for failback.
     fn think_of_moving(&mut self, old: &mut Old) {
         let now = self.clock.now;
         let lost = old.taken_from_us(&self.clock);
         if !lost.is_empty() {
-            // It took over while we were alive: it does not hear us. We let go, or two would serve for ever.
+            // The peer took over because it does not receive our heartbeats. Release the groups, or the split brain
+            // would never end.
             old.right = old.right.minus(lost);
             old.lent |= lost.ours;
             self.report_old(old, None);
         }
-        // For how long is counted also while nothing may be asked for.
+        // Evaluate this before the early return, so that its timer also runs while no handover may start.
         let fit = old.lent && self.own_half_is_fit(old);
         if old.guard(&self.clock).is_err() || old.pause_until.is_some_and(|at| !self.clock.due(at)) {
             return;
@@ -169,15 +172,17 @@ impl Cluster {
         }
     }
 
-    /// Our own half could run here, and has been able to for a whole deadtime: no ping-pong with a loose plug.
+    /// Whether this node has been able to run all its home groups for a deadtime. The delay prevents flapping on a
+    /// loose cable.
     fn own_half_is_fit(&self, old: &mut Old) -> bool {
         let fit = (0..self.groups.len()).filter(|i| self.is_ours(*i)).all(|i| self.fitness(i) == Fitness::Fit);
         let fit = fit && self.pings.all_answer();
-        old.own_fit_since = old.own_fit_since.or(Some(self.clock.now)).filter(|_| fit);
+        old.own_fit_since = fit.then_some(old.own_fit_since.unwrap_or(self.clock.now));
         old.own_fit_since.is_some_and(|since| self.clock.due(since + self.deadtime()))
     }
 
-    /// Not a half of which something could not be stopped here: it would be stopped for nothing.
+    /// Offers groups to the peer. Skips a half that contains a group that failed to stop, since its handover could not
+    /// finish.
     pub(crate) fn offer(&mut self, old: &mut Old, halves: Halves) {
         let halves = halves.minus(self.blocked_halves());
         if halves.is_empty() {
@@ -189,7 +194,7 @@ impl Cluster {
         }
     }
 
-    /// May this node hold the group beside that Heartbeat?
+    /// Whether the legacy protocol allows this node to hold the group.
     pub(crate) fn may_hold(&self, index: usize) -> bool {
         match (&self.old, self.groups.get(index)) {
             (Some(old), Some(group)) if self.settings.failback == Failback::Legacy => old.grants(group.settings.id),
@@ -198,8 +203,8 @@ impl Cluster {
         }
     }
 
-    /// Does that Heartbeat hold the group by its own word? In legacy mode it says nothing; then it has what is its own
-    /// and not here, because it takes that first of all.
+    /// Whether the legacy peer holds the group. Under `auto_failback legacy` it sends no reports, so it is assumed to
+    /// hold those of its home groups that do not run here.
     pub(crate) fn peer_has(&self, index: usize) -> bool {
         let Some(group) = self.groups.get(index) else { return false };
         if self.settings.failback == Failback::Legacy {
@@ -208,7 +213,7 @@ impl Cluster {
         self.old.as_ref().is_some_and(|old| old.claimed.has(self.is_ours(index)))
     }
 
-    /// What to do about a group that we hold beside a Heartbeat.
+    /// Decides whether to keep or release a group that this node holds, with a legacy peer.
     pub(crate) fn keep_old(&self, index: usize) -> Keep {
         let to = self.old_peer().cloned();
         if self.life.is_leaving() {
@@ -229,13 +234,13 @@ impl Cluster {
         Keep::Go { reason, to }
     }
 
-    /// What to do about a group that we do not hold beside a Heartbeat.
+    /// Decides whether to acquire a group that this node does not hold, with a legacy peer.
     pub(crate) fn reach_old(&self, index: usize, fitness: Fitness) -> Reach {
         let wanted = !self.life.is_leaving() && fitness == Fitness::Fit && self.may_hold(index);
         if wanted { Reach::Wish { of: None } } else { Reach::Leave }
     }
 
-    /// Why a Heartbeat that is alive lets us take a group.
+    /// Checks whether the legacy peer allows the group to start here. `None` without a live legacy peer.
     pub(crate) fn ground_old(&self, index: usize) -> Option<Result<Ground, Doubt>> {
         let peer = self.old_peer()?.clone();
         if !self.may_hold(index) {
@@ -250,7 +255,8 @@ impl Cluster {
         self.groups.get(index).is_some_and(|g| g.settings.home() == Some(&self.settings.me))
     }
 
-    /// Of halves in which nothing could run here we must not relieve anybody; Heartbeat takes silence for a no.
+    /// Whether any offered group could run here. If none could, the offer is ignored, which Heartbeat treats as a
+    /// refusal.
     fn could_take_some(&self, halves: Halves) -> bool {
         let mut groups = (0..self.groups.len()).filter(|i| halves.has(self.is_ours(*i))).peekable();
         groups.peek().is_none() || groups.any(|i| self.fitness(i) == Fitness::Fit)
@@ -264,23 +270,23 @@ impl Cluster {
         halves
     }
 
-    /// Halves of which something is here to stay.
+    /// The halves with a group that this node holds and is not stopping.
     fn held_now(&self) -> Halves {
         self.halves_where(|c, i| c.groups[i].here().is_held() && c.groups[i].here() != ClaimState::Stopping)
     }
 
-    /// Those, and halves without any group.
+    /// The halves that this node holds, plus those that contain no group.
     pub(crate) fn taken(&self) -> Halves {
         Halves::ALL.minus(self.halves_where(|_, _| true).minus(self.held_now()))
     }
 
-    /// Nothing of these halves runs here.
+    /// Whether all of these groups are stopped here.
     fn is_quiet(&self, halves: Halves) -> bool {
         let quiet = |i: usize| self.groups[i].is_free();
         (0..self.groups.len()).filter(|i| halves.has(self.is_ours(*i))).all(quiet)
     }
 
-    /// Nothing more of them can be stopped here.
+    /// Whether each of these groups has either stopped or failed to stop.
     fn is_stuck(&self, halves: Halves) -> bool {
         let over = |i: usize| self.groups[i].is_free() || self.groups[i].here() == ClaimState::Blocked;
         (0..self.groups.len()).filter(|i| halves.has(self.is_ours(*i))).all(over)
@@ -290,7 +296,7 @@ impl Cluster {
         self.halves_where(|c, i| c.groups[i].here() == ClaimState::Blocked)
     }
 
-    /// Everything of these halves that can run here does.
+    /// Whether each of these groups that can run here has started.
     fn is_up(&self, halves: Halves) -> bool {
         let up = |i: usize| match self.groups[i].here() {
             ClaimState::Running | ClaimState::Blocked => true,
@@ -300,7 +306,7 @@ impl Cluster {
         (0..self.groups.len()).filter(|i| halves.has(self.is_ours(*i))).all(up)
     }
 
-    /// What of our right is there or on its way; a half of which every group failed is not claimed.
+    /// The assigned halves to report as held. A half in which every group has failed is left out.
     fn held_halves(&self, old: &Old) -> Halves {
         let alive = |ours: bool| {
             let mut groups = (0..self.groups.len()).filter(|i| self.is_ours(*i) == ours).peekable();

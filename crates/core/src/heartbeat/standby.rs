@@ -1,5 +1,5 @@
-//! The three-phase standby, from both sides.
-//! Not here: releasing and acquiring, which take their time between the steps.
+//! Both sides of Heartbeat's standby handshake: `me` offers groups, `other` accepts them, and `done` confirms the
+//! release or start.
 
 use super::{Halves, Old, PATIENCE};
 use crate::clock::Clock;
@@ -10,33 +10,33 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
 
-/// How long Heartbeat grants the scripts of a standby (7.2).
+/// Heartbeat's timeout for the resource scripts during a standby.
 const SCRIPTS: Duration = Duration::from_secs(3600);
-/// The time within which an offer can be answered: Heartbeat reads at its own keepalive, and drops the offer after
+/// The deadline for accepting an offer. Heartbeat may read the answer a keepalive late, and cancels the offer after
 /// [`PATIENCE`].
 const ANSWER: Duration = Duration::from_secs(5);
 
-/// How far a handover has come. The halves are those that change hands.
+/// The progress of a handover. `halves` is the set of groups being moved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Handover {
     #[default]
     None,
-    /// It said `me`; we answer as soon as something of it can run here.
+    /// The peer sent `me`. This node accepts as soon as it can run one of the groups.
     Offered { halves: Halves, at: Moment },
-    /// We said `me` and wait for `other`.
+    /// This node sent `me` and waits for `other`.
     Asked { halves: Halves, at: Moment },
-    /// It said `other`; we release.
+    /// The peer sent `other`, and this node is stopping the groups.
     Giving { halves: Halves },
-    /// We said `done`; it acquires.
+    /// This node sent `done`, and the peer is starting the groups.
     Given { halves: Halves, at: Moment },
-    /// It said `me`, we said `other`; it releases.
+    /// This node accepted with `other`, and the peer is stopping the groups.
     Taking { halves: Halves, at: Moment },
-    /// It said `done`; we acquire.
+    /// The peer sent `done`, and this node is starting the groups.
     Acquiring { halves: Halves },
 }
 
 impl Handover {
-    /// While we give, what we hold changes.
+    /// Whether this node must report itself as unstable, because it is releasing groups.
     pub(super) fn unsettles(self) -> bool {
         matches!(self, Handover::Giving { .. })
     }
@@ -57,24 +57,35 @@ pub(crate) enum Refusal {
     WeInFlux,
     UnderWay,
     PeerLeaving,
+    PeerUnknown,
+    LegacyFailback,
+    StopFailed,
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Refusal::PeerInFlux => "the other side has not settled yet; try again when it has",
-            Refusal::WeInFlux => "this node has not settled yet; try again when it has",
-            Refusal::UnderWay => "another handover is under way; try again when it is over",
-            Refusal::PeerLeaving => "the other side is shutting down",
+            Refusal::PeerInFlux => "the peer's resources are still in transition; try again shortly",
+            Refusal::WeInFlux => "this node is still joining the cluster; try again shortly",
+            Refusal::UnderWay => "another switchover is in progress; try again when it has finished",
+            Refusal::PeerLeaving => "the peer is shutting down",
+            Refusal::PeerUnknown => "no heartbeat has been received from the peer yet",
+            Refusal::LegacyFailback => {
+                "`auto_failback legacy` does not support switchovers; set `auto_failback on` or `off` on both nodes"
+            }
+            Refusal::StopFailed => {
+                "a service failed to stop on this node, and the Heartbeat peer would start a second instance; \
+                 stop it by hand first"
+            }
         })
     }
 }
 
 impl Old {
-    /// May a handover begin?
+    /// Checks that a handover may begin.
     ///
     /// # Errors
-    /// The guard that says no.
+    /// Fails if a handover is in progress or either node is not stable.
     pub(crate) fn guard(&self, clock: &Clock) -> Result<(), Refusal> {
         if self.handover == Handover::None { self.both_settled(clock) } else { Err(Refusal::UnderWay) }
     }
@@ -91,20 +102,20 @@ impl Old {
         }
     }
 
-    /// We want to give: what to say.
+    /// Starts a handover to the peer, and returns the `me` message to send.
     ///
     /// # Errors
     /// As [`Old::guard`].
     pub(crate) fn offer(&mut self, halves: Halves, clock: &Clock) -> Result<Body, Refusal> {
         self.guard(clock)?;
         self.handover = Handover::Asked { halves, at: clock.now };
-        // What nobody answers is asked for after ever longer pauses, from ten seconds to ten minutes.
+        // Back off exponentially while offers go unanswered, from ten seconds to ten minutes.
         self.pause_until = Some(clock.now + doubled(PATIENCE, self.unanswered.saturating_add(1)));
         Ok(ask(halves.in_our_words(), "me"))
     }
 
-    /// The peer wants to give (`me`). It offers a half once, and ignores every request before it has waited for our
-    /// answer in vain: so its offer stands here as long as there.
+    /// Records the peer's offer (`me`). Heartbeat offers only once and ignores requests until the offer times out, so
+    /// it is kept here equally long.
     pub(crate) fn offered(&mut self, halves: Halves, now: Moment) {
         self.lent |= halves.ours && !self.right.ours;
         if matches!(self.handover, Handover::None | Handover::Offered { .. }) {
@@ -112,7 +123,7 @@ impl Old {
         }
     }
 
-    /// Something of what it offers can run here: the answer, unless somebody is in flux or it comes too late.
+    /// Accepts the pending offer and returns the `other` message, unless it is too late or a node is not stable.
     pub(crate) fn accept(&mut self, clock: &Clock) -> Option<Body> {
         let Handover::Offered { halves, at } = self.handover else { return None };
         if clock.due(at + ANSWER) || self.both_settled(clock).is_err() {
@@ -123,7 +134,7 @@ impl Old {
         Some(ask(halves.in_their_words(), "other"))
     }
 
-    /// The peer takes what we offered (`other`). True: release now.
+    /// Handles the peer's acceptance (`other`). Returns the groups to release.
     pub(crate) fn accepted(&mut self) -> Option<Halves> {
         let Handover::Asked { halves, .. } = self.handover else { return None };
         self.handover = Handover::Giving { halves };
@@ -135,20 +146,20 @@ impl Old {
         Some(halves)
     }
 
-    /// It stays here after all. The other side waits in vain, and then goes on as before.
+    /// Cancels a handover and keeps the groups. The peer times out and continues unchanged.
     pub(crate) fn takes_back(&mut self, halves: Halves) {
         (self.handover, self.right) = (Handover::None, self.right.or(halves));
         self.lent &= !halves.ours;
     }
 
-    /// Nothing of it runs here any more: what to say.
+    /// Records that the offered groups have stopped here, and returns the `done` message to send.
     pub(crate) fn released(&mut self, now: Moment) -> Option<Body> {
         let Handover::Giving { halves } = self.handover else { return None };
         self.handover = Handover::Given { halves, at: now };
         Some(ask(halves.in_our_words(), "done"))
     }
 
-    /// `done` from the peer: the halves that it released to us, or that it has taken from us.
+    /// Handles `done` from the peer, which has finished either releasing or acquiring the groups.
     pub(crate) fn done(&mut self) -> Option<Step> {
         match self.handover {
             Handover::Taking { halves, .. } => {
@@ -175,14 +186,14 @@ impl Old {
         }
     }
 
-    /// What the peer released runs here: what to say.
+    /// Records that the groups from the peer have started here, and returns the `done` message to send.
     pub(crate) fn acquired(&mut self) -> Option<Body> {
         let Handover::Acquiring { halves } = self.handover else { return None };
         self.handover = Handover::None;
         Some(ask(halves.in_their_words(), "done"))
     }
 
-    /// What was waited for did not come in time. The halves of a standby request that nobody answered.
+    /// Cancels a handover that has timed out. Returns its groups if it was our own unanswered offer.
     pub(crate) fn expired(&mut self, clock: &Clock) -> Option<Halves> {
         if self.handover.deadline().is_none_or(|at| !clock.due(at)) {
             return None;
@@ -197,7 +208,7 @@ impl Old {
     }
 }
 
-/// What `done` means for us.
+/// The next step after the peer has sent `done`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Acquire(Halves),

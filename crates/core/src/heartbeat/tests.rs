@@ -1,4 +1,4 @@
-//! The book-keeping alone, message by message as captured.
+//! Tests of the legacy protocol state, following message sequences captured from Heartbeat.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -15,7 +15,7 @@ fn by(ms: u64) -> Clock {
     Clock::starting(at(ms))
 }
 
-/// A node that serves everything, and a peer that has come back and settled (9.3).
+/// The state after a failover to this node, once the peer is back and stable.
 fn returned() -> Old {
     let mut old = Old::joining(Halves::NONE);
     old.gone();
@@ -105,5 +105,9 @@ fn what_it_says_of_a_split_moves_nothing_until_it_has_had_time_to_restart() {
     old.reported(Sequence(3), &report(Hold::All, true), at(1));
     assert_eq!(old.taken_from_us(&by(19_999)), Halves::NONE);
     assert_eq!(old.offer(Halves::THEIRS, &by(19_999)), Err(Refusal::PeerInFlux));
-    assert_eq!(old.taken_from_us(&by(20_000)), Halves::ALL, "it goes on, so it will not let go");
+    assert_eq!(
+        old.taken_from_us(&by(20_000)),
+        Halves::ALL,
+        "the peer has not restarted, so it will not release the groups"
+    );
 }

@@ -1,19 +1,20 @@
-//! Messages of a life, or of a place far ahead in a life, that nobody has vouched for yet: kept until it is clear
-//! whether their sender was started anew or somebody speaks in its name.
-//! Not here: the decision, which needs to know how long the known life has been silent.
+//! Buffers messages with a new generation or a large jump in sequence numbers, until it is clear whether the peer
+//! restarted or the messages are forged or replayed.
+//!
+//! See lives.rs for that decision.
 
 use crate::message::{Body, Message};
 use crate::names::{Generation, LinkName, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A number further ahead than this of a living peer's last one is not believed at once. A real peer cannot say so much
-/// within its deadtime.
+/// The largest jump in a live peer's sequence numbers that is accepted immediately. No peer sends this many messages
+/// within deadtime.
 pub(crate) const JUMP_MAX: u64 = 500;
-/// Messages kept. What is dropped beyond is missing later, and asked for.
+/// The maximum number of buffered messages. Dropped ones are later treated as lost and requested again.
 const KEPT_MAX: usize = 16;
 
-/// The messages by number, and how far each link has brought them.
+/// The buffered messages of one unconfirmed incarnation, and the highest sequence number seen on each link.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Candidate {
     generation: Generation,
@@ -22,12 +23,12 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    /// Adds a message to the candidate, or makes it the first one of a new candidate if it does not fit. False when
-    /// the message has no number or was there already.
+    /// Buffers a message, replacing the candidate if the message does not belong to it. Returns false if the message
+    /// was ignored.
     pub(crate) fn offer(candidate: &mut Option<Candidate>, link: &LinkName, message: Message) -> bool {
         let (Some(generation), Some(number)) = (message.generation, message.sequence) else { return false };
         let fits = candidate.as_ref().is_some_and(|c| c.fits(generation, number.0));
-        // What opens no life by itself takes the place of none that could begin.
+        // Only a heartbeat may displace a candidate that has one, because other messages cannot start an incarnation.
         if !fits && !is_status(&message) && candidate.as_ref().is_some_and(Candidate::has_status) {
             return false;
         }
@@ -52,8 +53,8 @@ impl Candidate {
         generation == self.generation && near
     }
 
-    /// Of beats only the newest says anything that matters, so an older one goes first; that one says what its node has
-    /// and stays, whatever came after it.
+    /// Drops a message if the buffer is full. Superseded heartbeats go first; the latest is always kept, because it
+    /// says what the peer holds.
     fn make_room(&mut self) {
         if self.kept.len() <= KEPT_MAX {
             return;
@@ -66,12 +67,12 @@ impl Candidate {
         }
     }
 
-    /// Only a status may open a life.
+    /// Whether a heartbeat is buffered. No other message can start an incarnation.
     pub(crate) fn has_status(&self) -> bool {
         self.kept.values().any(is_status)
     }
 
-    /// More than one message: one frame alone proves nothing.
+    /// Whether at least two messages are buffered. A single one proves nothing.
     pub(crate) fn is_rising(&self) -> bool {
         self.kept.len() >= 2
     }
@@ -80,12 +81,12 @@ impl Candidate {
         self.generation
     }
 
-    /// How far each link has brought it, also of what was dropped.
+    /// The highest sequence number seen on each link, including dropped messages.
     pub(crate) fn links(&self) -> impl Iterator<Item = (&LinkName, Sequence)> {
         self.links.iter().map(|(link, newest)| (link, *newest))
     }
 
-    /// What was kept, in order.
+    /// The buffered messages, in sequence order.
     pub(crate) fn into_messages(self) -> impl Iterator<Item = Message> {
         self.kept.into_values()
     }

@@ -1,13 +1,14 @@
-//! How far the switching off of a silent node has come. Not here: when it is wanted (fencing.rs).
+//! The progress of fencing one peer. See fencing.rs for when a peer is fenced.
 
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Fencing {
-    /// Of the present silence.
+    /// The fencing attempt since the peer's last message.
     pub(crate) attempt: Attempt,
-    /// The question under way: whether it shoots, and whether the node was heard since, which voids the answer.
+    /// The request in progress: whether it powers the peer off, and whether a message has arrived since, which
+    /// invalidates the result.
     pub(crate) asked: Option<(bool, bool)>,
     pub(crate) shot: Option<Moment>,
 }
@@ -23,7 +24,7 @@ pub(crate) enum Attempt {
         at: Moment,
         why: String,
     },
-    /// By the device, or by the word of a person.
+    /// The fence device or an operator has confirmed that the peer is off.
     Off,
 }
 

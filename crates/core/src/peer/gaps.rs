@@ -1,42 +1,43 @@
-//! How long one peer's silences were, and how many of its frames were lost: the measure of an early verdict.
-//! Not here: the time that follows from it (fastdead.rs); days and the disk (hands).
+//! Measures a peer's heartbeat gaps and packet loss for fast failure detection.
+//!
+//! See fastdead.rs for the resulting timeout. The hands process persists seven days of statistics.
 
 use crate::fastdead::Observed;
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What was observed goes to hands this often, and at once when it is worse than all before, but no more often than that.
+/// How often statistics are sent to the hands process. A new maximum is sent sooner, at most once per `REPORT_PAUSE`.
 const REPORT_EVERY: Duration = Duration::from_secs(600);
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
-/// A lost frame counts among this many.
+/// The number of messages over which packet loss is averaged.
 const LOSS_OVER: u64 = 5000;
 const BILLION: u64 = 1_000_000_000;
 
-/// The book of one peer.
+/// The gap and loss statistics of one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Gaps {
-    /// By hands, from disk; it has what was reported before.
+    /// The persisted statistics from the hands process, which include earlier reports.
     remembered: Observed,
-    /// Not yet in there: the worst since it came, and since the last report.
+    /// The longest gap not yet included in `remembered`. `unreported` is the longest since the last report.
     since: Duration,
     unreported: Duration,
-    /// The same two for its pulse, in milliseconds.
+    /// The equivalents of `since` and `unreported` for host probe replies, in milliseconds.
     #[serde(default)]
     pulse: (u64, u64),
-    /// How long the peer was watched since the last report.
+    /// How long the peer has been observed since the last report.
     watched: Duration,
     reported: Moment,
-    /// Share of its frames that did not come by any link, in billionths.
+    /// The share of messages lost on all links, in parts per billion.
     loss: u64,
     pub(crate) lost: u64,
-    /// Silences of more than half the verdict time in force.
+    /// The number of gaps longer than half the failure timeout.
     pub(crate) near_misses: u64,
 }
 
 impl Gaps {
-    /// A frame of a life that goes on came after the silence `gap`, with `lost` frames missing before it. `limit`: the verdict
-    /// time in force.
+    /// Records a message that arrived after `gap`, with `lost` messages missing before it. `limit` is the current
+    /// failure timeout.
     pub(crate) fn note(&mut self, gap: Duration, lost: u64, limit: Duration) {
         self.since = self.since.max(gap);
         self.unreported = self.unreported.max(gap);
@@ -53,26 +54,25 @@ impl Gaps {
         self.pulse = (self.pulse.0.max(ms(gap)), self.pulse.1.max(ms(gap)));
     }
 
-    /// What hands has of the last seven days.
+    /// Loads the persisted statistics of the last seven days.
     pub(crate) fn remember(&mut self, observed: Observed) {
         self.remembered = observed;
         (self.since, self.pulse.0) = (self.unreported, self.pulse.1);
     }
 
-    /// The worst of seven days.
+    /// The longest gaps of the last seven days, including those not yet persisted.
     pub(crate) fn observed(&self) -> Observed {
         let Observed { worst_ms, for_s, pulse_ms } = self.remembered;
         Observed { worst_ms: worst_ms.max(ms(self.since)), for_s, pulse_ms: pulse_ms.max(self.pulse.0) }
     }
 
-    /// Of every frame and its answer so large a share may be lost: what was seen and half as much again, for a rare loss
-    /// may have been missed.
+    /// The assumed packet loss ratio: 1.5 times the measured one, since rare losses may not have been observed.
     #[allow(clippy::cast_precision_loss)]
     pub(crate) fn loss(&self) -> f64 {
         self.loss as f64 / BILLION as f64 * 1.5
     }
 
-    /// What hands should add to its book now, if it is time.
+    /// Returns the statistics to persist, if a report is due.
     pub(crate) fn report(&mut self, now: Moment) -> Option<Observed> {
         let worst_ms = ms(self.unreported);
         let ago = now.since(self.reported);

@@ -1,5 +1,6 @@
-//! What a message changes: presence, generations, sequence, the peer's newest beat.
-//! Not here: decisions; `settle` follows every message.
+//! Applies a received message to the peer's state: liveness, generation, sequence numbers and latest heartbeat.
+//!
+//! Decisions are made afterwards, when the cluster is reconciled.
 
 use crate::beat::{Beat, Claim, ClaimState, Hears};
 use crate::cluster::Cluster;
@@ -17,7 +18,7 @@ use crate::vote::ThirdVoice;
 use std::sync::Arc;
 
 impl Cluster {
-    /// False when it changes nothing that could be decided: what one link has brought comes again on all others.
+    /// Handles a received message. Returns false if no reconciliation is needed, as for a duplicate from another link.
     pub(crate) fn heard(&mut self, link: &LinkName, message: Message) -> bool {
         if message.from == self.settings.me {
             self.heard_own_name(&message);
@@ -35,8 +36,8 @@ impl Cluster {
             self.heard_aside(link, &message);
             return true;
         }
-        // An epoch is never too old or too doubtful to be known: the next owner would use it once more, and of two holders
-        // with one epoch the wrong one may stay.
+        // Learn epochs even from stale or unconfirmed heartbeats. Otherwise an epoch could be reused, and the wrong
+        // node could win after a split brain.
         if let Body::Status { beat: Some(beat), .. } = &message.body {
             self.groups.iter_mut().for_each(|group| group.hear_epoch(beat));
         }
@@ -65,7 +66,8 @@ impl Cluster {
         true
     }
 
-    /// Broadcast media bring our own frames back; another identity under our name is a clone.
+    /// Handles a message with our own node name. Broadcast links echo our messages, but a different UUID means a cloned
+    /// node.
     fn heard_own_name(&mut self, message: &Message) {
         if message.uuid.is_some_and(|uuid| uuid != self.life.identity.uuid) {
             self.told_stranger(message.from.clone());
@@ -97,18 +99,22 @@ impl Cluster {
         let number = message.sequence.unwrap_or_default();
         let (goes_on, before) = (peer.life.series.has_begun(), peer.life.series.last());
         peer.life.series.count(number, now);
-        // A peer that said goodbye stays gone in this life, and late frames change nothing. But a node whose disk was full
-        // began the same life once more: that hears what was said since.
+        // Late messages do not revive a peer that has shut down. The exception is a peer that restarted with the same
+        // generation because its disk was full; it acknowledges our recent messages.
         let ours = (self.life.identity.generation, proof_above);
         if peer.presence == Presence::Left && !answers_now(&message, &self.settings.me, ours) {
             return;
         }
         let gap = peer.heard.last.map(|at| now.since(at));
         let planned = peer.away.is_some();
-        if let Some(gap) = gap.filter(|gap| peer.is_alive() && !planned && *gap > warntime) {
+        if let Some(gap) = gap
+            && peer.is_alive()
+            && !planned
+            && gap > warntime
+        {
             events.push(Event::LateBeat { node: peer.name.clone(), interval_ms: ms(gap) });
         }
-        // A peer with other files may have a longer keepalive, and is not late for that.
+        // A peer with a different configuration may have a longer keepalive, so do not record its gaps.
         let same_interval = !(self.settings.continuity && peer.life.files_differ);
         if goes_on && peer.is_alive() && !planned && same_interval {
             let lost = number.0.saturating_sub(before.0).saturating_sub(1);
@@ -132,13 +138,15 @@ impl Cluster {
             self.note_peer_restart(&from, number);
             self.hear_pause(&from, number);
         }
-        // What it says that it could not stop.
+        // Persist again: this message may have changed which groups the peer failed to stop.
         self.remember_peer(&from, false);
         self.acknowledge(&from);
     }
 
-    /// It fills a hole. Being late, it is no sign that the sender lives now, and a beat in it is history already, unless
-    /// what overtook it was no beat: a last word before a goodbye may come by the slower medium only.
+    /// Accepts a message that arrived out of order, which does not prove that the peer is still alive.
+    ///
+    /// A late heartbeat is applied only if no newer one has arrived: the last heartbeat before a shutdown notice may
+    /// come only over the slower link.
     pub(super) fn accept_late(&mut self, message: Message) {
         let now = self.clock.now;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
@@ -175,7 +183,8 @@ impl Cluster {
     }
 
     fn heard_status(&mut self, from: &NodeName, number: Sequence, state: NodeState, beat: Option<Arc<Beat>>) {
-        // Half its pace, so that each repetition of a wish counts although the two clocks beat at different moments.
+        // Use half the retry interval, so that each repeated request is answered although the two nodes' timers are out
+        // of phase.
         let again = self.clock.now.since(self.voice.last_said) >= self.hurried() / 2;
         let beat = beat.map(|beat| self.without_questions(from, beat));
         let asked = beat.as_ref().is_some_and(|beat| self.asks_for_answer(beat));
@@ -183,10 +192,11 @@ impl Cluster {
         let changed = std::mem::replace(&mut peer.state, state) != state;
         peer.life.dialect = if beat.is_some() { Dialect::Claims } else { Dialect::Heartbeat };
         let differs = beat.as_ref().is_some_and(|b| !self.settings.matches_digest(b.configuration));
-        // A Heartbeat's beats say nothing of its files; its other words do (heartbeat/heard.rs).
+        // A legacy heartbeat has no configuration digest; heartbeat/heard.rs detects mismatches from other messages.
         let told = peer.life.files_differ;
         peer.life.files_differ = if beat.is_some() { differs } else { told };
-        // A peer that wishes or lets go waits for our answer; a regular beat would cost a keepalive.
+        // A peer that requests or releases a group waits for our reply, so do not delay it until the next regular
+        // heartbeat.
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
         let about_us = beat.as_ref().and_then(|b| b.hears.iter().find(|h| h.node == self.settings.me).cloned());
         (peer.life.beat, peer.life.beat_number) = (beat, number);
@@ -205,9 +215,11 @@ impl Cluster {
         }
     }
 
-    /// A node that does not hold a group remembers the highest epoch anybody used. A later epoch than ours voids what
-    /// we once released and to whom: it was taken since, and our old word must not contradict the new owner's. What a
-    /// holder heard counts when it has let go: the life that said it may be over by then.
+    /// Updates each group's highest known epoch from the peer's claims.
+    ///
+    /// A later epoch cancels our recorded handover target: the group has started since, and our old claim must not
+    /// contradict the active node. A node that holds the group adopts the epochs it has seen after releasing it, even
+    /// if their sender has restarted by then.
     fn learn_epochs(&mut self, from: &NodeName) {
         let Some(beat) = self.peers.get(from).and_then(|p| p.life.beat.as_ref()) else { return };
         for group in &mut self.groups {
@@ -238,14 +250,14 @@ impl Cluster {
         }
     }
 
-    /// A peer knows a later life of ours than we do: our state was lost or the clock is wrong, and it would refuse
-    /// everything we say. We step past what it knows.
+    /// Raises our generation if a peer has seen a later message from us than we have sent. That happens after lost
+    /// state or with a wrong clock, and the peer would reject all our messages.
     pub(crate) fn outlive(&mut self, hears: &Hears) {
         let ours = (self.life.identity.generation, self.voice.said);
         if (hears.generation, hears.sequence) <= ours {
             return;
         }
-        // Behind the last of all numbers there is no newer life, and numbers must not be said twice in one.
+        // Give up at the maximum generation, because sequence numbers must not be reused within one generation.
         let Some(generation) = hears.generation.0.checked_add(1).map(Generation) else { return };
         self.life.identity.generation = generation;
         self.life.outlived = true;
@@ -253,7 +265,7 @@ impl Cluster {
         self.voice.begin_life(before_first(self.life.identity.uuid, generation, self.life.identity.chance));
         self.clock.stalls.woke = self.clock.stalls.woke.map(|(at, _)| (at, Sequence(self.voice.said.0 + 1)));
         for peer in self.peers.values_mut() {
-            // Numbers of the former life, which the new one's may be below.
+            // The threshold refers to our previous incarnation, whose sequence numbers may be higher.
             peer.life.proof.above = Sequence(0);
         }
         for group in &mut self.groups {
@@ -263,7 +275,7 @@ impl Cluster {
         self.tell(Event::GenerationRaised { generation });
     }
 
-    /// A goodbye that has overtaken the word that everything is released counts when that word has come.
+    /// Applies a shutdown notice that arrived before the heartbeat that releases the peer's groups.
     fn recall_goodbye(&mut self, from: &NodeName, number: Sequence) {
         let goodbye = self.peers.get(from).and_then(|peer| peer.life.goodbye).filter(|goodbye| *goodbye > number);
         if let Some(goodbye) = goodbye {
@@ -273,12 +285,12 @@ impl Cluster {
 
     fn heard_goodbye(&mut self, from: &NodeName, number: Sequence) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        // A goodbye frees only what the node itself said is released.
+        // A shutdown notice is valid only once the peer's heartbeat shows that it holds no group.
         let held = |b: &Beat| b.claims.iter().any(|c| c.state.is_held());
-        // A node that speaks claims says that it leaves before it says goodbye; without that somebody else said it.
+        // A Systole peer sets `leaving` before it sends a shutdown notice, so a notice without that is not trusted.
         let stays = |b: &Beat| !b.leaving || held(b);
         if peer.life.beat.as_deref().is_some_and(stays) {
-            // Several are said, and the latest one may come first.
+            // The notice is sent several times and may be reordered, so keep the highest sequence number.
             peer.life.goodbye = peer.life.goodbye.max(Some(number));
             return;
         }
@@ -301,8 +313,10 @@ impl Cluster {
         }
     }
 
-    /// That beat as today's version would have said it. The first one names a question of ours as heard like a beat, while the beat
-    /// before it, with a wish, may still wait for a serial line. What is sure is what it named before.
+    /// Corrects the acknowledgement in a heartbeat from the first released version.
+    ///
+    /// That version also acknowledges our heartbeat requests, although the preceding heartbeat with a new claim may
+    /// still be queued on a serial link. Such an acknowledgement is replaced with the previous one.
     fn without_questions(&self, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
         let (me, life) = (&self.settings.me, self.life.identity.generation);
         let ours = |h: &Hears| h.node == *me && h.generation == life;
@@ -316,15 +330,15 @@ impl Cluster {
     }
 }
 
-/// Does this beat of it name something that was said here since it was held for gone?
+/// Whether this heartbeat acknowledges a message that we sent after the peer was marked as gone.
 fn answers_now(message: &Message, me: &NodeName, (ours, above): (Generation, Sequence)) -> bool {
     let Body::Status { beat: Some(beat), .. } = &message.body else { return false };
     let now = |h: &Hears| h.node == *me && h.generation == ours && h.sequence > above;
     !beat.leaving && beat.hears.iter().any(now)
 }
 
-/// `again`: a wish that was answered before may be answered once more; two that wish and answer at once would otherwise
-/// do nothing else for as long as nobody may have it.
+/// Whether the peer's heartbeat needs an immediate reply. An unchanged request for a group is answered only if `again`
+/// is set; otherwise two nodes that both want a group would reply to each other in a loop.
 fn calls_for_answer(peer: &Peer, new: &Beat, again: bool) -> bool {
     let wishes = new.claims.iter().any(|c| c.state == ClaimState::Want);
     wishes && again || peer.life.beat.as_ref().is_none_or(|old| old.claims != new.claims || old.leaving != new.leaving)

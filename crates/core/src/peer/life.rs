@@ -1,6 +1,6 @@
-//! One life of a peer: its numbers, its word, and whether it has shown that it hears us. When a life ends, the next one takes
-//! its place whole.
-//! Not here: which frames may begin one (peer/lives.rs).
+//! The state of one incarnation of a peer: sequence numbers, latest heartbeat and proof of liveness.
+//!
+//! A restart of the peer replaces it as a whole. See lives.rs for which messages can start an incarnation.
 
 use crate::beat::Beat;
 use crate::message::Message;
@@ -10,16 +10,16 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Numbers heard until the place is written to disk again.
+/// Persist a peer's sequence number every 1,000 messages.
 const REMEMBER_EVERY: u64 = 1000;
 
-/// What a peer speaks.
+/// The protocol that a peer uses.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Dialect {
-    /// Not heard yet.
+    /// No heartbeat has arrived yet.
     #[default]
     Unknown,
-    /// Claims in its beats: a Systole.
+    /// Systole's protocol, with claims in each heartbeat.
     Claims,
     /// Heartbeat's own protocol only.
     Heartbeat,
@@ -27,69 +27,71 @@ pub(crate) enum Dialect {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Life {
-    /// Nothing before one was heard, or read from disk.
+    /// `None` until a generation has been received or read from disk.
     pub(crate) generation: Option<Generation>,
     pub(crate) uuid: Option<Uuid>,
     pub(crate) series: Series,
-    /// How far it was heard before this node was started.
+    /// The highest sequence number received before this node started. Messages up to it are replays.
     pub(crate) floor: Sequence,
-    /// How far the disk knows it.
+    /// The sequence number that was last persisted.
     remembered: Option<Sequence>,
     pub(crate) dialect: Dialect,
-    /// Counts, acknowledges and asks again; known from its status (`protocol`).
+    /// Whether the peer uses acknowledgements and retransmission, according to the `protocol` field of its heartbeats.
     pub(crate) flow_control: bool,
     pub(crate) beat: Option<Arc<Beat>>,
-    /// Number of the message with that beat.
+    /// The sequence number of the message that carried `beat`.
     pub(crate) beat_number: Sequence,
-    /// Number of a goodbye that came before the beat that frees everything.
+    /// The sequence number of a shutdown notice that arrived before the heartbeat that releases all groups.
     pub(crate) goodbye: Option<Sequence>,
-    /// It says that its configuration is not ours.
+    /// Whether the peer's configuration differs from ours.
     pub(crate) files_differ: bool,
-    /// Its last beat names none of ours of the last moments: it does not hear us, or no longer.
+    /// Whether the peer's last heartbeat acknowledges none of our recent ones, which means that they do not reach it.
     #[serde(default)]
     pub(crate) lags: bool,
     pub(crate) proof: Proof,
 }
 
-/// Whether a peer has shown, in its present life, that it hears us in ours. What is said by one that has not may be a recording;
-/// nothing but beats is acted on before.
+/// Whether a peer has proven that it is live by acknowledging a message of our current incarnation. Until then its
+/// messages may be replays, so only heartbeats are processed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Proof {
     pub(crate) given: bool,
-    /// It must name a number of ours above this one: older answers may be recordings.
+    /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
     pub(crate) above: Sequence,
-    /// What the peer said before.
+    /// Messages deferred until the proof arrives.
     pub(crate) kept: VecDeque<Message>,
-    /// Its beats, and ours that were said faster to get it; both stop at a small number.
+    /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
+    /// capped.
     pub(crate) beats: u8,
     pub(crate) hurried: u8,
 }
 
 impl Proof {
-    /// None so far; our newest number is `said`.
+    /// Requires an acknowledgement of a message after `said`, our latest sequence number.
     pub(crate) fn wanted(said: Sequence) -> Proof {
         Proof { above: said, ..Proof::default() }
     }
 }
 
 impl Life {
-    /// As the disk has it.
+    /// Restores the persisted generation and sequence number.
     pub(crate) fn remembered(known: Option<(Generation, Sequence)>) -> Life {
         let (generation, floor) = known.unzip();
         Life { generation, floor: floor.unwrap_or_default(), ..Life::default() }
     }
 
-    /// The one after this. `said` is our newest number.
+    /// Creates the state for the peer's next incarnation. `said` is our latest sequence number.
     pub(crate) fn next(&self, generation: Generation, said: Sequence) -> Life {
-        // After the loss of a disk the same one may begin again.
+        // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
         let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
         let (generation, dialect, proof) = (Some(generation), self.dialect, Proof::wanted(said));
         Life { generation, floor, dialect, proof, ..Life::default() }
     }
 
-    /// The newest number that counts as heard, in this life of ours or before. Its node takes for granted that everything up to
-    /// there is known here, so a question is no such number: it goes by the faster medium, while the beat before it, with a wish,
-    /// still waits for a serial line.
+    /// The sequence number to acknowledge, which may date from before our own restart.
+    ///
+    /// The peer assumes that we know all its claims up to this number, so only heartbeats count. A heartbeat request
+    /// can overtake a heartbeat that is still queued on a serial link.
     pub(crate) fn heard_up_to(&self) -> Sequence {
         if self.beat.is_some() { self.beat_number } else { self.newest() }
     }
@@ -98,13 +100,13 @@ impl Life {
         if self.series.has_begun() { self.series.last() } else { self.floor }
     }
 
-    /// The disk may know nothing of it any more.
+    /// Forces the sequence number to be persisted again, since the last write may have been lost.
     pub(crate) fn forget_disk(&mut self) {
         self.remembered = None;
     }
 
-    /// How far it was heard, when the disk should know that: at fixed intervals, or at once where anything is new. `changed`:
-    /// what is written beside it is.
+    /// Returns the generation and sequence number if they are due to be persisted: periodically, after any progress if
+    /// `at_once` is set, or because data stored with them have `changed`.
     pub(crate) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
         let (generation, sequence) = (self.generation?, self.newest());
         let due = self
@@ -116,7 +118,7 @@ impl Life {
         })
     }
 
-    /// Has our message with this number (or a later one) reached it?
+    /// Whether the peer has acknowledged our message with this sequence number, or a later one.
     pub(crate) fn has_heard(&self, me: &NodeName, generation: Generation, sequence: Sequence) -> bool {
         let Some(beat) = &self.beat else { return false };
         beat.hears.iter().any(|h| h.node == *me && h.generation == generation && h.sequence >= sequence)

@@ -1,5 +1,6 @@
-//! Lives of a peer: which frames may open one, and which are too far ahead to be believed at once.
-//! Not here: numbers within a life (series.rs).
+//! Replay protection across restarts: decides which messages may start a new incarnation of a peer.
+//!
+//! See series.rs for sequence numbers within one incarnation.
 
 use crate::cluster::Cluster;
 use crate::message::{Body, Message};
@@ -13,28 +14,30 @@ use crate::settings::Failback;
 use crate::time::ms;
 use std::time::Duration;
 
-/// Older lives are told of once in this time, as anybody can invent any number of them.
+/// The rate limit for reporting messages from old generations, of which an attacker could send any number.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
-/// How a message stands to what was heard before.
+/// How a message relates to those already received.
 pub(crate) enum Freshness {
-    /// Of an older life, or not above what was heard before this node was started.
+    /// From an older incarnation, or already received before this node started.
     Old,
-    /// Seen already, or overtaken; says only that the link works.
+    /// A duplicate or superseded message, which shows only that the link works.
     Repeated,
-    /// It was missing until now; later ones have been acted on before it.
+    /// A missing message that arrives after later ones have been processed.
     Late,
     New,
-    /// Of a newer life, or far ahead: one frame alone is not believed of a living peer.
+    /// From a newer incarnation, or far ahead in sequence. One such message is not trusted while the peer is alive.
     Doubtful,
 }
 
 impl Peer {
-    /// Its known life goes on, with that number: a sender that spoke of another one, or from far ahead, is somebody else. But a word that
-    /// is no beat waits already where much was missed before it.
+    /// Removes the buffered messages, because the known incarnation has just sent sequence number `heard`.
+    ///
+    /// Messages from another generation or from far ahead were not genuine and are discarded. Others were only waiting
+    /// for a heartbeat after heavy loss, and are returned.
     pub(super) fn drop_candidate(&mut self, heard: Sequence) -> Option<Candidate> {
         let candidate = self.candidate.take()?;
-        // One that was held for dead may go on far ahead.
+        // A peer that was declared dead may resume with a much higher sequence number.
         let last = if self.life.series.is_far(heard) { heard } else { self.life.series.last() };
         let far = candidate.links().any(|(_, newest)| newest.0.saturating_sub(last.0) > JUMP_MAX);
         (Some(candidate.generation()) == self.life.generation && !far).then_some(candidate)
@@ -54,10 +57,11 @@ impl Cluster {
                 match peer.life.series.place(sequence) {
                     Place::Repeated => Freshness::Repeated,
                     Place::Late => Freshness::Late,
-                    // After a goodbye that is no late word: its node could not write the next life down, and begins this one
-                    // once more.
+                    // After a shutdown, such a jump means that the peer restarted but could not persist a new
+                    // generation.
                     Place::Next if peer.life.series.is_far(sequence) && self.would_notice(peer) => Freshness::Doubtful,
-                    // What came before such a number is heard no more, and its node learns that by a beat alone.
+                    // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
+                    // the peer so. Wait for a heartbeat.
                     Place::Next if !speaks && !peer.life.series.is_near(sequence) => Freshness::Doubtful,
                     Place::Next => Freshness::New,
                 }
@@ -67,19 +71,22 @@ impl Cluster {
         }
     }
 
-    /// Is its number known so well that no honest one is far ahead in the same life?
+    /// Whether the peer's sequence number is known well enough to rule out a large jump within the same incarnation.
     fn would_notice(&self, peer: &Peer) -> bool {
         peer.presence == Presence::Left || peer.is_alive() && !self.has_missed(peer)
     }
 
-    /// It spoke while this node did not run, and nothing of that is left to be heard: any number may be its next one.
+    /// Whether all that the peer sent during our last stall was lost, so that its next sequence number is
+    /// unpredictable.
     fn has_missed(&self, peer: &Peer) -> bool {
         let before = |woke| peer.heard.last.is_none_or(|heard| heard < woke);
         !self.clock.stalls.draining && self.clock.stalls.woke.is_some_and(|(woke, _)| before(woke))
     }
 
-    /// Two nodes that both lost their state, or were both told a forged number of the other's future, refuse each other.
-    /// What the other one knows of us is never newer than the truth, in a recording neither, so it is safe to learn from.
+    /// Learns from a rejected message which generation the peer expects from us.
+    ///
+    /// Otherwise two nodes that both lost their state, or both received forged numbers, would reject each other for
+    /// ever. This is safe even for a replay, which never shows more than the peer really knew.
     fn learn_of_us(&mut self, message: &Message) {
         if let Body::Status { beat: Some(beat), .. } = &message.body
             && let Some(hears) = beat.hears.iter().find(|h| h.node == self.settings.me).cloned()
@@ -103,12 +110,13 @@ impl Cluster {
         }
     }
 
-    /// A peer speaks below the last number that we took for its own: somebody else may have said that one, who has the
-    /// key. If it is gone to us, our beats name it, so that its node steps past it; one that left may have lost its disk
-    /// and begun the same life again.
+    /// Handles a message below the peer's highest sequence number.
+    ///
+    /// That number may have been forged with the cluster key, or the peer may have lost its disk and reused its
+    /// generation. If the peer is considered gone, our heartbeats announce the number so that the peer moves past it.
     pub(crate) fn refuse_overtaken(&mut self, message: &Message) {
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
-        // The newest one is heard again on each further link, and says nothing new.
+        // A duplicate of the latest message is normal: it arrives once on each link.
         if message.sequence >= Some(peer.life.series.last()) {
             return;
         }
@@ -124,14 +132,14 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.unstopped.doubt(&message);
         let grew = Candidate::offer(&mut peer.candidate, link, message);
-        // A node that was started anew wants to hear us, even if a stranger spoke in its name.
+        // Reply immediately: a restarted peer needs our heartbeat, and a reply to a forged message does no harm.
         if grew && self.clock.now.since(self.voice.last_said) >= HURRY {
             self.voice.speak_now();
         }
         self.try_candidate(&from);
     }
 
-    /// What had to wait for the message before it.
+    /// Processes the messages that were buffered until a heartbeat arrived.
     pub(crate) fn catch_up(&mut self, from: &NodeName, waited: Option<Candidate>) {
         let Some(waited) = waited else { return };
         let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
@@ -145,12 +153,13 @@ impl Cluster {
         links.into_iter().for_each(|(link, newest)| self.seen_on(from, &link, Some(newest)));
     }
 
-    /// A newer life of that node speaks, and is not believed yet: it does not know that it is heard, and takes nothing that it is given.
+    /// Whether the node has a newer incarnation that is not accepted yet. It has no acknowledgement from us, so it
+    /// would not take a group that we release.
     pub(crate) fn begins_anew(&self, node: &NodeName) -> bool {
         self.peers.get(node).is_some_and(Peer::speaks_anew)
     }
 
-    /// Lives that have waited long enough.
+    /// Accepts the pending incarnations that have waited long enough.
     pub(crate) fn try_candidates(&mut self) {
         let waiting: Vec<_> = self.peers.values().filter(|p| p.candidate.is_some()).map(|p| p.name.clone()).collect();
         for node in waiting {
@@ -158,14 +167,16 @@ impl Cluster {
         }
     }
 
-    /// Believes the candidate when there is nobody it could be confused with: the peer is not alive, or the known life
-    /// has been silent for longer than a living node is. After a whole dead time of silence a single frame of a newer
-    /// life, or far ahead in the known one, will do: its node is not dead, and may hold what it held before.
+    /// Accepts a pending incarnation if the known one is dead or its heartbeats are overdue.
+    ///
+    /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
+    /// hold its groups.
     fn try_candidate(&mut self, from: &NodeName) {
         let (patience, deadtime) = (self.patience(), self.deadtime());
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(candidate) = &peer.candidate else { return };
-        // A stall of ours excuses nobody here: a known life that goes on has frames among those that waited for us.
+        // Our own stall does not extend this timeout: if the known incarnation were alive, its messages would have been
+        // queued for us.
         let known_is_silent =
             || !self.clock.stalls.draining && peer.heard.last.is_none_or(|at| self.clock.due(at + patience));
         let is_dead = || self.clock.due(peer.heard.silence.reaches(deadtime));
@@ -188,7 +199,7 @@ impl Cluster {
         let generation = candidate.generation();
         let restarted = peer.life.generation != Some(generation) || peer.presence == Presence::Left;
         let heard_before = peer.heard.last.is_some();
-        // A restart that was announced is no crash, and its node was never gone.
+        // An announced restart counts neither as a crash nor as an absence.
         let announced = peer.away.is_some();
         let counts = restarted && !announced;
         let held: Vec<GroupId> = peer.life.beat.iter().filter(|_| counts).flat_map(|beat| beat.ended_with()).collect();
@@ -202,14 +213,14 @@ impl Cluster {
         self.note_crash(from, &held);
     }
 
-    /// The former life of that node has ended while it held these groups.
+    /// Records that the node's previous incarnation ended while it held these groups.
     fn note_crash(&mut self, node: &NodeName, held: &[GroupId]) {
         let (now, stable, failback) = (self.clock.now, self.deadtime(), self.settings.failback);
         let mut events = Vec::new();
         for group in &mut self.groups {
             group.others.elders.remove(node);
             group.others.last_active.take_if(|(active, _)| active == node);
-            // What ends during maintenance is somebody's work.
+            // A daemon that stops during maintenance was stopped on purpose.
             if !held.contains(&group.settings.id) || self.maintenance.covers(group.settings.id) {
                 continue;
             }
@@ -223,13 +234,13 @@ impl Cluster {
         events.into_iter().for_each(|event| self.outbox.tell(event));
     }
 
-    /// How far each of them was heard, as this node ends.
+    /// Persists the sequence numbers of all peers, at shutdown.
     pub(crate) fn remember_peers(&mut self) {
         let peers: Vec<NodeName> = self.peers.keys().cloned().collect();
         peers.iter().for_each(|node| self.remember_peer(node, true));
     }
 
-    /// Has it written to disk how far the peer was heard and what it could not stop, when it is worth a write.
+    /// Persists the peer's sequence number and the groups that it failed to stop, if a write is due.
     pub(crate) fn remember_peer(&mut self, node: &NodeName, at_once: bool) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         let unstopped = peer.unstopped();
@@ -239,7 +250,8 @@ impl Cluster {
         }
     }
 
-    /// It is taken: nothing is left of it, or a person has said so for a node that is gone. The next life must not doubt that again.
+    /// Clears the record that a peer failed to stop the group, once the group has been taken over: either nothing was
+    /// left, or an operator said so. Persisted, so that a restart does not block the group again.
     pub(crate) fn forget_unstopped(&mut self, group: GroupId) {
         let left = self.peers.values_mut().filter(|peer| peer.unstopped.contains(group));
         let nodes: Vec<NodeName> = left

@@ -1,5 +1,5 @@
-//! Proof that an old peer lives now and hears us: until then nothing but its beats is acted on.
-//! Not here: what the messages mean.
+//! Proof that a peer is live and receives our messages. Until it has given that proof, only its heartbeats are
+//! processed.
 
 use crate::cluster::Cluster;
 use crate::message::{Body, Message};
@@ -8,19 +8,19 @@ use crate::peer::{Peer, Presence};
 use crate::time::Moment;
 use std::time::Duration;
 
-/// Messages kept of a peer that has not proved itself; the oldest ones make room.
+/// The maximum number of deferred messages from an unproven peer. The oldest are dropped first.
 const KEPT_MAX: usize = 16;
-/// A peer acknowledges each tenth message, so as many beats are said faster until one is acknowledged, and a few more
-/// in case of loss.
+/// The maximum number of extra heartbeats sent to get an acknowledgement. A legacy peer acknowledges every tenth
+/// message; the rest allows for loss.
 const HURRIED_MAX: u8 = 25;
-/// Bounds of the pause between them.
+/// The bounds of the interval between extra heartbeats.
 const FASTEST: Duration = Duration::from_millis(100);
 const SLOWEST: Duration = Duration::from_millis(200);
-/// Without flow control nothing is acknowledged; this many beats with rising numbers must do.
+/// A legacy peer without flow control never acknowledges, so this many heartbeats with rising numbers count as proof.
 const BEATS_ENOUGH: u8 = 2;
 
 impl Cluster {
-    /// Acts on what an unproven peer may say, and keeps the rest. Gives back what may be acted on.
+    /// Returns the message if it may be processed now, or defers it until the peer has proven that it is live.
     pub(crate) fn sift(&mut self, message: Message) -> Option<Message> {
         let peer = self.peers.get_mut(&message.from)?;
         if peer.life.proof.given || matches!(message.body, Body::Status { .. } | Body::ReqNodes) {
@@ -33,8 +33,8 @@ impl Cluster {
         None
     }
 
-    /// An acknowledgement addressed to us is a proof when it names a number that only this life of ours has said, and
-    /// that was said since the peer was last gone.
+    /// Accepts an acknowledgement as proof if it is addressed to us and refers to a message that this incarnation sent
+    /// after the peer was last gone.
     pub(crate) fn heard_ack(&mut self, message: &Message, acknowledged: Sequence) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
         let Some(peer) = self.peers.get(&message.from) else { return };
@@ -43,7 +43,7 @@ impl Cluster {
         }
     }
 
-    /// What the beat just heard proves.
+    /// Checks whether the peer's latest heartbeat proves that it is live.
     pub(crate) fn weigh_beat(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.life.proof.beats = peer.life.proof.beats.saturating_add(1);
@@ -71,7 +71,7 @@ impl Cluster {
         }
     }
 
-    /// Peers whose acknowledgement we wait for, and for whom we say beats faster.
+    /// Whether extra heartbeats should be sent to get this legacy peer's acknowledgement.
     pub(crate) fn waits_for_ack(peer: &Peer) -> bool {
         peer.is_old() && peer.life.flow_control && !peer.life.proof.given && peer.life.proof.hurried < HURRIED_MAX
     }
@@ -82,8 +82,8 @@ impl Cluster {
         }
     }
 
-    /// When the next of those beats is due. An old peer reacts only around its own keepalive, so haste beyond that
-    /// gains nothing; a serial line carries about six beats a second.
+    /// When the next extra heartbeat is due. Sending faster gains nothing: a legacy peer reacts only about once per
+    /// keepalive, and a serial link carries about six heartbeats a second.
     pub(crate) fn next_hurried(&self) -> Option<Moment> {
         let keepalive = self.keepalive();
         let pause = (keepalive / 5).clamp(FASTEST, SLOWEST).min(keepalive);

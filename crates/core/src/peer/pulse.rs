@@ -1,5 +1,6 @@
-//! Which peer's pulse is taken, and what is remembered and shown of it.
-//! Not here: its pace (pulse.rs of the crate), when a missing one is a verdict (signs.rs).
+//! Decides which peers get a host probe, and records and reports the results.
+//!
+//! See `crate::pulse` for the schedule, and signs.rs for when missing replies mean that a peer is dead.
 
 use super::signs::is_line;
 use crate::beat::{Claim, Fitness};
@@ -16,12 +17,15 @@ use crate::time::ms;
 use std::time::Duration;
 
 impl Cluster {
-    /// Would this node take something of that peer before deadtime? A Heartbeat says no claims and is left out: it would not
-    /// let go at once when it wakes. With a third voice a holder takes the pulse too, to notice as soon as the others that it is cut off.
+    /// Whether to probe the peer's host, mainly because this node would take over from it before deadtime.
+    ///
+    /// Groups of a legacy peer do not count, since it would not release them promptly after a stall. With a quorum the
+    /// active node probes too, to notice a partition as early as its peers do.
     fn wants_pulse(&self, peer: &Peer) -> bool {
         let able = self.settings.pulse && self.life.hands.up && !self.life.is_leaving() && !peer.is_leaving();
         let sooner = Protocol::Icmp.least_verdict() < self.deadtime() && self.sign_floor(peer).is_ok();
-        // A holder without carrier is about to release, and questions would delay that on a serial line.
+        // An active node without carrier is about to release the group, and our requests would delay that message on a
+        // serial link.
         let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
         let takes = |g: &Group| g.is_free() && !g.settings.once && peer.claim(g.settings.id).is_some_and(serves);
         let unprobed = |g: &Group| self.probing(g) != Probing::On && peer.holds(g.settings.id);
@@ -29,14 +33,15 @@ impl Cluster {
         able && sooner && (taker() || self.may_stand_back() || self.writes_with(peer) || self.is_exposed_to(peer))
     }
 
-    /// How long a group may stay here without carrier, if a peer takes our pulse: it must be gone before that verdict.
+    /// How long a group may stay here without carrier if a peer probes this host. It must be gone before that peer
+    /// declares us dead.
     pub(crate) fn pulse_respite(&self, group: &Group) -> Option<Duration> {
         let taken = self.settings.pulse && !group.settings.once && group.settings.probe == Probing::On;
         let floor = self.judged().filter(|peer| taken && !peer.is_old()).find_map(|peer| self.sign_floor(peer).ok())?;
         Some((floor.max(Protocol::Icmp.least_verdict()) - Protocol::Icmp.pace().period) * 3 / 4)
     }
 
-    /// Tells hands on which links to take the pulse of each peer, whenever that changes.
+    /// Sends the hands process the links on which to probe each peer, whenever they change.
     pub(crate) fn ask_pulse(&mut self) {
         let changed = |peer: &Peer| {
             let wanted = self.wants_pulse(peer);
@@ -47,8 +52,8 @@ impl Cluster {
         let changes: Vec<(NodeName, Vec<LinkName>)> = self.peers.values().filter_map(changed).collect();
         for (node, links) in changes {
             if let Some(peer) = self.peers.get_mut(&node) {
-                // A dead peer may wake, and then its gap is learnt.
-                let stop = peer.pulse.stop.filter(|_| !peer.is_alive());
+                // Keep the outage of a dead peer: if it was only stalled, the gap is recorded when it returns.
+                let stop = if peer.is_alive() { None } else { peer.pulse.stop };
                 peer.pulse = Pulsing { links: links.clone(), stop, ..Pulsing::default() };
             }
             self.outbox.push(Output::Question(Question::Pulse { node, links }));
@@ -76,9 +81,10 @@ impl Cluster {
         }
     }
 
-    /// A peer goes on in the same life, so it has survived the gap in its pulse. A gap is remembered only if more patience
-    /// could have kept a group there. So it is not if it exceeded deadtime, if this node was the isolated one, if a serial line
-    /// bridged it, or if the peer stopped or suspended its groups by itself.
+    /// Records a gap in host probe replies that turned out not to be a failure.
+    ///
+    /// A gap counts only if a longer timeout could have avoided a failover. So it is ignored if it exceeded deadtime,
+    /// this node was the isolated one, a serial link bridged it, or the peer stopped or suspended its groups by itself.
     pub(super) fn learn_pulse_gap(&mut self, heard_on: &LinkName, message: &Message) {
         let (now, deadtime) = (self.clock.now, self.deadtime());
         let reconnected = self.media.reconnected;
@@ -95,7 +101,8 @@ impl Cluster {
             return;
         }
         if stop.over.is_none() && peer.is_alive() {
-            // A machine that wakes answers both at once. If only its daemon is heard, our questions do not reach it.
+            // After a stall, heartbeats and probe replies resume together. If only heartbeats do, our probes are being
+            // dropped, so wait for a reply.
             peer.pulse.open_gap = Some((gap, now + stop.protocol.pace().missing_after()));
         } else {
             peer.gaps.note_pulse(gap);
@@ -108,14 +115,17 @@ impl Cluster {
         }
     }
 
-    /// The time from the peer's last answer to the verdict, if the host probe can give one.
+    /// The time from the peer's last probe reply until it is declared dead, if the host probe can decide that.
     pub(crate) fn host_probe_time(&self, peer: &Peer) -> Option<Duration> {
         let (protocol, floor) = (peer.pulse.answers?, self.sign_floor(peer).ok()?);
         Some(peer.pulse_verdict(protocol, floor).max(self.withdrawal_time(peer, protocol)?))
     }
 
     pub(crate) fn pulse_status(&self, peer: &Peer) -> Option<PulseStatus> {
-        let floor = self.sign_floor(peer).ok().filter(|_| !peer.pulse.links.is_empty())?;
+        if peer.pulse.links.is_empty() {
+            return None;
+        }
+        let floor = self.sign_floor(peer).ok()?;
         let limit = |by: Protocol| peer.pulse_verdict(by, floor);
         let verdict_ms = peer.pulse.answers.map(limit).filter(|limit| *limit < self.deadtime()).map(ms);
         Some(PulseStatus { answers: peer.pulse.answers, verdict_ms, worst_gap_ms: peer.gaps.observed().pulse_ms })

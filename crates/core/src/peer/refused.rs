@@ -1,6 +1,7 @@
-//! Frames of a peer that arrive but cannot be believed: another key, another version. They move nothing by themselves, and
-//! yet somebody is there who speaks: silence would be the wrong word for it (decisions/0016).
-//! Not here: what follows for a takeover (safety.rs), whose frames they are (heart knows names and places).
+//! Tracks frames from a peer that are rejected for a wrong key or version.
+//!
+//! Their content is ignored, but they show that the peer is not dead (decision 16). The heart process attributes them
+//! to a peer; see group/safety.rs for their effect on failover.
 
 use crate::clock::Clock;
 use crate::input::Refusal;
@@ -10,25 +11,26 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// This many in a row, with nothing believed between, are no damaged beats any more.
+/// This many consecutive rejected frames indicate a misconfigured peer rather than corruption.
 const ROW: u32 = 3;
-/// A sender that only bears the name of a peer, from a place where it was never heard, keeps groups from being taken for this long and
-/// no longer: anybody on the network can write a name.
+/// How long rejected frames from an unknown source address can block a failover. Any host can put a peer's name in a
+/// frame.
 const STRANGE_PLACE_MAX: Duration = Duration::from_secs(600);
 
-/// What came in the name of a peer and was not believed.
+/// The rejected messages that claimed to be from one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Refused {
-    /// Since the last frame that was.
+    /// The frames rejected since the last accepted one.
     pub(crate) row: Option<Row>,
-    /// The newest life that was too old, and when that was told; each is told once.
+    /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
+    /// report.
     pub(crate) life: Option<Generation>,
     pub(crate) told: Option<Moment>,
-    /// While it is gone something comes below the last number that was taken for its own.
+    /// Whether messages below the peer's highest sequence number arrive while it is considered gone.
     pub(crate) overtaken: bool,
 }
 
-/// The refused frames of a peer since the last one that was believed.
+/// A streak of frames from one peer that were rejected for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) why: Refusal,
@@ -36,13 +38,13 @@ pub(crate) struct Row {
     count: u32,
     since: Moment,
     pub(crate) last: Moment,
-    /// Newest one from where the peer is known to be, if any came from there.
+    /// When the latest frame from a known address of the peer arrived, if any did.
     placed: Option<Moment>,
     pub(crate) told: bool,
 }
 
 impl Row {
-    /// One more; `placed`: from where the peer is known to be.
+    /// Counts a rejected frame. `placed` means that it came from a known address of the peer.
     pub(crate) fn add(
         row: &mut Option<Row>,
         (why, link, placed): (Refusal, LinkName, bool),
@@ -57,23 +59,26 @@ impl Row {
         *row = Some(Row { why, link, count, since, last: now, placed, told });
     }
 
-    /// Until when it stands for a living sender, if it is a row; `fresh`: this long after each frame.
+    /// Until when the streak shows that the peer is alive; `None` if it is too short. Each frame counts for `fresh`.
     pub(crate) fn until(&self, fresh: Duration) -> Option<Moment> {
         let strange = (self.last + fresh).min(self.since + STRANGE_PLACE_MAX);
         let until = self.placed.map_or(strange, |at| strange.max(at + fresh));
         (self.count >= ROW).then_some(until)
     }
 
-    /// Is it a row, and has it not ended?
+    /// Whether the streak is long enough to count and is still going on.
     pub(crate) fn lasts(&self, fresh: Duration, now: Moment) -> bool {
         self.count >= ROW && now.since(self.last) < fresh
     }
 }
 
 impl Peer {
-    /// Its frames arrive and are refused: it counts as alive where nothing better is known.
+    /// The reason for rejection, if rejected frames are the only evidence that the peer is alive.
     pub(crate) fn speaks_unread(&self, fresh: Duration, clock: &Clock) -> Option<Refusal> {
-        let row = self.refused.row.as_ref().filter(|_| !self.is_alive())?;
+        if self.is_alive() {
+            return None;
+        }
+        let row = self.refused.row.as_ref()?;
         row.until(fresh).filter(|until| !clock.due(*until)).map(|_| row.why)
     }
 }

@@ -1,5 +1,6 @@
-//! Heartbeat's traffic about messages: acknowledgements, requests to send again, the question for the nodes.
-//! Not here: numbers and windows (series.rs), what is kept of our own messages (history.rs).
+//! Heartbeat's control messages: acknowledgements, retransmission requests and node list requests.
+//!
+//! See series.rs for the receive window.
 
 use crate::cluster::Cluster;
 use crate::message::{Body, Message};
@@ -9,8 +10,8 @@ use crate::output::{Event, Output};
 use crate::peer::Dialect;
 
 impl Cluster {
-    /// A message without a number. Only those of the peer's present life count, so that a recording of an old one
-    /// does nothing.
+    /// Handles a message without a sequence number. It must be from the peer's current incarnation, so that older
+    /// replays have no effect.
     pub(crate) fn heard_aside(&mut self, link: &LinkName, message: &Message) {
         let from = &message.from;
         let Some(peer) = self.peers.get(from) else { return };
@@ -29,7 +30,7 @@ impl Cluster {
         }
     }
 
-    /// Addressed to this node or to all (the uuid decides where there is one).
+    /// Whether the message is addressed to this node or to all. A UUID takes precedence over a name.
     pub(crate) fn is_for_us(&self, message: &Message) -> bool {
         match (message.to_uuid.filter(|uuid| !uuid.is_nil()), &message.to) {
             (Some(uuid), _) => uuid == self.life.identity.uuid,
@@ -55,8 +56,8 @@ impl Cluster {
         }
     }
 
-    /// Acknowledges what is due to a peer that expects it. Which of ten numbers is ours follows from our generation,
-    /// so that several nodes do not all speak at once.
+    /// Sends a legacy peer the acknowledgement that is due. Our generation selects which of every ten messages is
+    /// acknowledged, so that nodes do not all reply at once.
     pub(crate) fn acknowledge(&mut self, to: &NodeName) {
         let trigger = self.life.identity.generation.0 % 10;
         let Some(peer) = self.peers.get_mut(to).filter(|p| p.is_old()) else { return };
@@ -70,8 +71,8 @@ impl Cluster {
         }
     }
 
-    /// Without this answer a Heartbeat does not become active; it drops whom we do not name. One of ours that asks
-    /// misses our beats.
+    /// Answers a node list request. A legacy peer needs the list to become active, and drops nodes that are not on it.
+    /// A Systole peer uses the request to ask for a heartbeat.
     pub(crate) fn answer_nodes(&mut self, question: &Message) {
         let Some(peer) = self.peers.get(&question.from) else { return };
         if peer.life.dialect == Dialect::Claims {

@@ -1,5 +1,5 @@
-//! One peer's numbers within one life: what has come, what is missing, what is to be acknowledged.
-//! Not here: lives and who may begin one, what the messages say, sending.
+//! The receive window for one incarnation of a peer: which sequence numbers have arrived, are missing, or need
+//! acknowledging.
 
 use crate::clock::Clock;
 use crate::names::Sequence;
@@ -9,65 +9,65 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// More than this lost at once is not asked for; the count begins anew, as in Heartbeat.
+/// If more messages than this are lost at once, the window is reset without retransmission, as in Heartbeat.
 pub(crate) const MISSING_MAX: u64 = 250;
-/// A missing number is asked for after this long: Heartbeat sends some frames in inverted order, and on a serial line the
-/// next frame is a tenth of a second behind.
+/// The delay before a missing message is requested. Heartbeat sends some messages out of order, and on a serial link
+/// they arrive 100 ms apart.
 const FIRST_ASK: Duration = Duration::from_millis(100);
-/// And again each time after this long.
+/// The interval between retransmission requests for the same message.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// This many requests leave together at most; the next ones go [`ASK_PAUSE`] later.
+/// The maximum number of requests in one batch. Batches are [`ASK_PAUSE`] apart.
 const ASKS_AT_ONCE: usize = 32;
 const ASK_PAUSE: Duration = Duration::from_millis(100);
-/// After ten seconds without an answer a number is given up. The original asks for ever.
+/// Give up on a message after this many requests (ten seconds). Heartbeat itself never gives up.
 const ASKS_MAX: u32 = 40;
 /// Every tenth message is acknowledged.
 pub(crate) const ACK_EVERY: u64 = 10;
 
-/// How a number stands to those before it.
+/// The position of a sequence number in the receive window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
-    /// It has come already, or is too old to matter.
+    /// Already received, or too old to matter.
     Repeated,
-    /// It was missing, and fills the hole.
+    /// Missing until now.
     Late,
-    /// Above everything so far.
+    /// Higher than any number received so far.
     Next,
 }
 
-/// A number that has not come.
+/// The retry state of a missing message.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Missing {
     asks: u32,
     next_ask: Moment,
 }
 
-/// What to ask for now.
+/// The retransmission requests that are due.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Requests {
-    /// One request each.
+    /// The sequence numbers to request, each in its own message.
     pub(crate) ask: Vec<Sequence>,
-    /// Runs of numbers that are asked for the first time, first and last.
+    /// Inclusive ranges of the numbers that are requested for the first time.
     pub(crate) lost: Vec<(Sequence, Sequence)>,
-    /// Given up just now.
+    /// The numbers that have just been given up.
     pub(crate) gone: Vec<Sequence>,
 }
 
-/// The numbers of one life. At most [`MISSING_MAX`] holes are remembered.
+/// The sequence numbers received from one incarnation. Tracks at most [`MISSING_MAX`] missing messages.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Series {
-    /// The highest number so far; `None` until the life's first message.
+    /// The highest sequence number received. `None` before the first message.
     last: Option<u64>,
     missing: BTreeMap<u64, Missing>,
     acknowledged: u64,
     /// No request before this moment.
     pause_until: Moment,
-    /// Something was asked for and is not answered yet.
+    /// Whether a retransmission request is outstanding.
     asked: bool,
 }
 
 impl Series {
-    /// Where the number stands. Changes nothing.
+    /// Classifies a sequence number without recording it.
     pub(crate) fn place(&self, number: Sequence) -> Place {
         match self.last {
             Some(last) if number.0 <= last && self.missing.contains_key(&number.0) => Place::Late,
@@ -76,17 +76,17 @@ impl Series {
         }
     }
 
-    /// Is it further ahead than a living peer can have come unheard?
+    /// Whether the number jumps further ahead than is plausible for a live peer.
     pub(crate) fn is_far(&self, number: Sequence) -> bool {
         number.0.saturating_sub(self.last().0) > JUMP_MAX
     }
 
-    /// Do the numbers between the last one and this still count when they come?
+    /// Whether the jump is small enough for the skipped messages to be accepted later.
     pub(crate) fn is_near(&self, number: Sequence) -> bool {
         number.0.saturating_sub(self.last().0) <= MISSING_MAX
     }
 
-    /// Counts the number; a repeated one changes nothing. The first number of a life may be any.
+    /// Records a sequence number; duplicates change nothing. An incarnation may start at any number.
     pub(crate) fn count(&mut self, number: Sequence, now: Moment) -> Place {
         let place = self.place(number);
         match (place, self.last) {
@@ -118,12 +118,12 @@ impl Series {
         }
     }
 
-    /// The highest number that has come; zero before the first.
+    /// The highest sequence number received, or zero before the first.
     pub(crate) fn last(&self) -> Sequence {
         Sequence(self.last.unwrap_or(0))
     }
 
-    /// Has a message of this life come?
+    /// Whether any message of this incarnation has arrived.
     pub(crate) fn has_begun(&self) -> bool {
         self.last.is_some()
     }
@@ -132,12 +132,12 @@ impl Series {
         self.missing.is_empty()
     }
 
-    /// That number will never come. True when it was missing.
+    /// Stops waiting for a message. Returns true if it was missing.
     pub(crate) fn give_up(&mut self, number: Sequence) -> bool {
         self.missing.remove(&number.0).is_some()
     }
 
-    /// The peer is gone: nobody is there to be asked.
+    /// Stops waiting for all missing messages, as when the peer is gone.
     pub(crate) fn forget_missing(&mut self) {
         self.missing.clear();
         self.asked = false;
@@ -159,10 +159,10 @@ impl Series {
         Some(Sequence(number))
     }
 
-    /// What is to be asked for at this moment; counts it as asked.
+    /// Returns the retransmission requests that are due, and marks them as sent.
     pub(crate) fn requests(&mut self, clock: &Clock) -> Requests {
         let mut requests = Requests::default();
-        // Once they were asked for the next request has its time.
+        // The final `due` call of this loop schedules the wake-up for the next request.
         while self.next_request().is_some_and(|at| clock.due(at)) {
             self.request(&mut requests, clock.now);
         }
@@ -194,7 +194,7 @@ impl Series {
         }
     }
 
-    /// True once after everything that was asked for has come or was given up.
+    /// Returns true once when every requested message has arrived or been given up.
     pub(crate) fn became_complete(&mut self) -> bool {
         self.is_complete() && std::mem::take(&mut self.asked)
     }

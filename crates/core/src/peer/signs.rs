@@ -1,14 +1,15 @@
-//! The signs by which a silent peer is dead before deadtime. Each says what must be asked first, and after which silence it counts.
+//! Fast failure detection: the signs of failure by which a peer is declared dead before deadtime.
 //!
-//! | sign | what was seen | asked first | counts |
+//! | sign | observation | probed first | peer is dead |
 //! | --- | --- | --- | --- |
-//! | `Cable` | the signal of a null-modem or a direct cable fell | daemon, machine, a witness | 0.2 s later; without a witness after three beats |
-//! | `Pulse` | its kernel stopped answering | daemon, machine, a witness | 0.2 s after twice the longest gap of a week |
-//! | `ClosedPort` | its kernel refuses our beats | daemon, three times | 0.1 s after a missed beat |
-//! | `Expiry` | the lifetime of its addresses is over | machine, which must answer | 0.2 s later |
-//! | `LongSilence` | two independent media are silent | daemon | after twice the longest stall of a week |
+//! | `Cable` | a serial or direct link lost carrier | daemon, host, neighbour | 0.2 s later |
+//! | `Pulse` | host probes go unanswered | daemon, host, neighbour | 0.2 s after twice the week's longest gap |
+//! | `ClosedPort` | the heartbeat port is closed | daemon, three times | 0.1 s after a missed heartbeat |
+//! | `Expiry` | the peer's service addresses have expired | host, which must answer | 0.2 s later |
+//! | `LongSilence` | two independent links are silent | daemon | after twice the week's longest stall |
 //!
-//! Not here: what all signs need, the wire above all, and deadtime (verdict.rs); the arithmetic (fastdead.rs).
+//! If no neighbour answers, `Cable` waits for three missed heartbeats. See verdict.rs for the conditions common to all
+//! signs, such as the ARP probe, and fastdead.rs for the timeouts.
 
 use crate::cluster::Cluster;
 use crate::fastdead::{EXAMINED, LEARNT_S, PROBE_PAUSE};
@@ -21,15 +22,15 @@ use crate::time::Moment;
 use crate::vote::Rule;
 use std::time::Duration;
 
-/// The last frame of a machine arrives at most this long after it lost its power.
+/// A host's last frame arrives at most this long after it loses power.
 const ON_ITS_WAY: Duration = Duration::from_millis(5);
-/// A daemon must leave this many questions unanswered.
+/// The number of heartbeat requests that must go unanswered before a closed port counts.
 const QUESTIONS: u32 = 3;
-/// The kernel may remove an expired address this late without costing another round of questions.
+/// The allowance for the kernel removing an expired address late, which avoids another round of ARP probes.
 const LATE: Duration = Duration::from_millis(50);
-/// A link counts once it has been up this long.
+/// A link is considered stable once it has been up this long.
 const STEADY: Duration = Duration::from_secs(60);
-/// A serial line is this far behind a network.
+/// The extra latency assumed for a serial link.
 const SLOWER: Duration = Duration::from_millis(400);
 
 #[derive(Debug, Clone, Copy)]
@@ -41,16 +42,16 @@ pub(super) enum Sign {
     LongSilence,
 }
 
-/// What one sign says of a peer at this moment.
+/// The current evaluation of one sign of failure for a peer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {
-    /// From when its daemon is asked to speak. A missed beat starts that in any case.
+    /// When to start requesting heartbeats from the peer. A missed heartbeat starts that in any case.
     pub(super) ask_daemon: Option<Moment>,
-    /// When its machine is examined, once.
+    /// When to run the host check.
     pub(super) ask_machine: Option<Moment>,
-    /// From when the wire is asked in short rounds. Otherwise the rounds end with the verdict.
+    /// When to start short rounds of ARP probes. If `None`, the rounds are timed to end with the failure timeout.
     pub(super) ask_wire: Option<Moment>,
-    /// The silence after which the peer is dead, or why this sign names none.
+    /// The failure timeout, or the reason why this sign gives none.
     pub(super) dead_after: Result<Duration, Verdict>,
 }
 
@@ -58,10 +59,10 @@ const NOTHING: Reading =
     Reading { ask_daemon: None, ask_machine: None, ask_wire: None, dead_after: Err(Verdict::NotEarlier) };
 
 impl Sign {
-    /// The first one that names a silence decides.
+    /// All signs in order of priority. The first that gives a timeout decides.
     pub(super) const ALL: [Sign; 5] = [Sign::Cable, Sign::Pulse, Sign::ClosedPort, Sign::Expiry, Sign::LongSilence];
 
-    /// `floor`: the least silence that `#@ fastdead` asks for.
+    /// Evaluates this sign for a peer. `floor` is the minimum timeout from `#@ fastdead`.
     pub(super) fn read(self, cluster: &Cluster, peer: &Peer, floor: Duration) -> Reading {
         let reading = match self {
             Sign::Cable => cable(cluster, peer),
@@ -81,8 +82,8 @@ impl Sign {
         }
     }
 
-    /// How long the machine and the service addresses are probed. After a cable the daemon gets a head start: if it answers,
-    /// the ARP frames of that second are saved for a power failure that may follow.
+    /// How long the host and the service addresses are probed. After carrier loss the daemon is asked first: if it
+    /// answers, the ARP rate budget is saved for a power failure that may follow.
     pub(super) fn probe_time(self, cluster: &Cluster) -> Duration {
         match self {
             Sign::Cable if cluster.settings.continuity => EXAMINED - ON_ITS_WAY,
@@ -90,7 +91,7 @@ impl Sign {
         }
     }
 
-    /// Each sign has an examination of its own: an answer from before the sign proves nothing.
+    /// The host check for this sign. Each sign has its own, because a result from before the sign proves nothing.
     pub(super) fn examination(self, peer: &mut Peer) -> Option<&mut Examination> {
         match self {
             Sign::Cable => peer.links.cut.as_mut().map(|cut| &mut cut.examination),
@@ -101,17 +102,17 @@ impl Sign {
     }
 }
 
-/// A cable's signal falls with the power, and stays while a machine hangs or is busy (decision 28).
+/// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is busy (decision 28).
 fn cable(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
     let (cut, timing) = (peer.cut()?, &cluster.settings.timing);
     let suspected = Reading { ask_daemon: (!peer.is_old()).then_some(cut.at), ..NOTHING };
-    // Unless it was heard on another medium until then, that medium may be at fault too.
+    // Another link must have carried heartbeats until the carrier dropped. Otherwise both links may simply be broken.
     let others = peer.links.sights.iter().filter(|(link, _)| **link != cut.link && cluster.media.works(link));
     let heard = others.filter_map(|(_, sight)| sight.last).any(|at| cut.at.since(at) <= timing.suspicion());
     if !heard || !can_examine(cluster, peer, cut.at) {
         return Some(suspected);
     }
-    // A living peer reports its own lost carrier at once, and is asked a little after that heartbeat (verdict.rs).
+    // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (verdict.rs).
     let asked =
         peer.heard.last.filter(|_| cluster.settings.continuity).map_or(cut.at, |heard| cut.at.max(heard + PROBE_PAUSE));
     let begin = asked + (EXAMINED - Sign::Cable.probe_time(cluster));
@@ -127,17 +128,19 @@ fn cable(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
     })
 }
 
-/// A kernel answers whatever its programs do. One that stops has no power, is paused, or is out of reach (decision 34).
+/// Evaluates the host probe. A kernel replies even if its processes hang, so a host that stops replying is off, paused
+/// or unreachable (decision 34).
 fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     let stop = peer.pulse.stop.filter(|stop| stop.over.is_none())?;
     let suspected = Reading { ask_daemon: Some(stop.noticed), ..NOTHING };
     let end = stop.silence.reaches(peer.pulse_limit(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
     let Some(withdrawn) = cluster.withdrawal_time(peer, stop.protocol) else { return Some(suspected) };
     let end = end.max(stop.silence.reaches(withdrawn));
-    // A link of ours that came back since may be what was missing. After all were out, the switch gets a deadtime to settle.
+    // If a local link has come back since the last heartbeat, the fault may have been ours. After losing all links,
+    // give the switch a deadtime to recover.
     let steady = peer.heard.last.is_some_and(|heard| heard > cluster.media.reconnected)
         && cluster.media.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cluster.deadtime());
-    // Until its examination begins it leaves the wire to the other signs, which may be quicker.
+    // Request no ARP probes before the host check begins, so that a faster sign can schedule them.
     let begin = end - EXAMINED;
     let sooner = end < peer.heard.silence.reaches(cluster.deadtime());
     if !steady || !sooner || !can_examine(cluster, peer, stop.noticed) || !cluster.clock.due(begin) {
@@ -146,7 +149,7 @@ fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     let asking = Reading { ask_machine: Some(begin), ask_wire: Some(begin), ..suspected };
     Some(match stop.examination {
         Examination::Wanted | Examination::Running => asking,
-        // A machine that answers ARP, but not for its service addresses, shows itself that our probes get through.
+        // A host that answers ARP, but not for its service addresses, proves that our probes get through.
         Examination::Over(Pulse::None { witnessed: true } | Pulse::ArpOnly) => {
             Reading { dead_after: Ok(peer.heard.silence.lasting(end)), ..asking }
         }
@@ -154,13 +157,15 @@ fn pulse(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     })
 }
 
-/// Would a missing answer mean anything? The peer must have heard us, and this node must have had a medium since that moment.
+/// Whether a failed host check would be meaningful. The peer must have been receiving our heartbeats, and this node
+/// must have had a link since `since`.
 fn can_examine(cluster: &Cluster, peer: &Peer, since: Moment) -> bool {
     let connected = cluster.media.connected_since.is_some_and(|at| at <= since);
     connected && !peer.life.lags && !peer.misses_us() && cluster.life.hands.up && cluster.deadtime() > EXAMINED
 }
 
-/// Its port is closed on every network that brought its beats, so neither heart nor hands runs (decision 25).
+/// Evaluates ICMP port unreachable. If the port is closed on every working network link, neither of the peer's
+/// processes is running (decision 25).
 fn closed_port(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
     if peer.life.dialect != Dialect::Claims || peer.heard.asked.count < QUESTIONS {
         return None;
@@ -171,11 +176,11 @@ fn closed_port(cluster: &Cluster, peer: &Peer) -> Option<Reading> {
     all.then(|| Reading { dead_after: Ok(cluster.settings.timing.refused_verdict()), ..NOTHING })
 }
 
-/// Its daemon was killed or hangs, and its kernel has removed the addresses (decision 14). A daemon that hangs may wake, so
-/// with a disk only deadtime counts.
+/// Evaluates address expiry: the peer's daemon is dead or hangs, and its kernel has removed the service addresses
+/// (decision 14). A hung daemon may resume, so groups with a disk wait for deadtime.
 fn expiry(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     let timing = cluster.settings.timing;
-    // With a third voice, a daemon that lives and is not heard has let go by then too.
+    // With a quorum, also wait for the lease, after which a live but unreachable daemon has released its groups.
     let lease = if cluster.rule() == Rule::Pair { Duration::ZERO } else { timing.lease() };
     let expiry = floor.max(Duration::from_secs(timing.address_lifetime_s()?.into()).max(lease) + LATE);
     let once = || cluster.groups.iter().any(|group| group.settings.once && peer.holds(group.settings.id));
@@ -189,9 +194,9 @@ fn expiry(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<Reading> {
     Some(Reading { ask_wire: Some(peer.heard.silence.reaches(expiry)), dead_after: Ok(expiry + EXAMINED), ..asking })
 }
 
-/// It is silent for much longer than it ever was, on two media that do not fail together.
+/// The timeout for a peer that is silent much longer than usual on two independent links.
 fn long_silence(cluster: &Cluster, peer: &Peer) -> Result<Duration, Verdict> {
-    // A holder does not stand back for this one.
+    // Unsafe with a quorum, because the active node does not withdraw its addresses on this sign.
     if cluster.rule() != Rule::Pair {
         return Err(Verdict::NotEarlier);
     }
@@ -205,38 +210,39 @@ fn long_silence(cluster: &Cluster, peer: &Peer) -> Result<Duration, Verdict> {
     if links < 2 {
         return Err(Verdict::OneLink);
     }
-    // Two networks may hang on one switch. Then a ping node has to answer us.
+    // Two networks may share a switch, so without a serial link a ping node must confirm our connectivity.
     let apart = lines > 0 && lines < links;
     if apart || cluster.pings.answered_within(limit, cluster.clock.now) { Ok(limit) } else { Err(Verdict::Unwitnessed) }
 }
 
 impl Peer {
-    /// How long its pulse must be missing, the examination included.
+    /// How long host probes must go unanswered, including the final host check.
     pub(super) fn pulse_limit(&self, protocol: Protocol, floor: Duration) -> Duration {
         let longest = Duration::from_millis(self.gaps.observed().pulse_ms).max(protocol.pace().period);
         floor.max(longest * 2 + EXAMINED)
     }
 
-    /// The time from its last answer to the verdict.
+    /// The time from the peer's last probe reply until it is declared dead.
     pub(super) fn pulse_verdict(&self, protocol: Protocol, floor: Duration) -> Duration {
         self.pulse_limit(protocol, floor).max(protocol.pace().missing_after() + self.answer_time())
     }
 
-    /// How long its daemon gets to answer. A serial line has three frames to carry: a beat of ours, the question, the answer.
+    /// How long the peer has to answer a heartbeat request. A serial link must carry three frames: our queued
+    /// heartbeat, the request and the reply.
     pub(super) fn answer_time(&self) -> Duration {
         let lines = self.links.sights.iter().filter(|(link, sight)| sight.up && is_line(link));
         lines.map(|(_, sight)| SLOWER.max(sight.lag * 3)).fold(EXAMINED, Duration::max)
     }
 
-    /// The cable that went dead since it was heard last.
+    /// The carrier loss since the peer's last message, if any.
     pub(super) fn cut(&self) -> Option<&Cut> {
         self.links.cut.as_ref().filter(|cut| self.heard.last.is_some_and(|heard| cut.at + ON_ITS_WAY > heard))
     }
 }
 
 impl Cluster {
-    /// With a quorum, the time from the peer's last answer until it has removed its addresses; `None` if it promises no such time.
-    /// It lost us at most one probe later than we lost it.
+    /// With a quorum, the time from the peer's last probe reply until it has withdrawn its addresses; `None` if it
+    /// guarantees none. The peer notices a partition at most one probe interval later than this node.
     pub(super) fn withdrawal_time(&self, peer: &Peer, protocol: Protocol) -> Option<Duration> {
         match self.word_of(peer).filter(|_| self.rule() != Rule::Pair).map(|word| word.backs_ms) {
             None => Some(Duration::ZERO),
@@ -245,27 +251,27 @@ impl Cluster {
         }
     }
 
-    /// Had this link of it been up for a minute, and brought its last beats?
+    /// Whether the link had been up for a minute and carried the peer's last heartbeats.
     fn is_steady(&self, peer: &Peer, link: &LinkName, sight: &Sight) -> bool {
         let Some(last) = peer.heard.last else { return false };
-        let patience = self.keepalive() * 2 + SLOWER;
-        let brought = sight.last.is_some_and(|at| last.since(at) <= patience);
+        let tolerance = self.keepalive() * 2 + SLOWER;
+        let brought = sight.last.is_some_and(|at| last.since(at) <= tolerance);
         let long = sight.up_since.is_some_and(|at| last.since(at) >= STEADY);
         let open = self.media.links.get(link).is_some_and(|medium| medium.open);
-        // Carrier that was lost with the last beats is no other silence: on a direct cable it goes with the other machine.
-        let cut = peer.links.cut.as_ref().is_some_and(|cut| cut.at + patience >= last);
+        // Carrier loss at the time of the last heartbeats is not a link fault: a direct link goes down with the peer.
+        let cut = peer.links.cut.as_ref().is_some_and(|cut| cut.at + tolerance >= last);
         sight.up && brought && long && open && (cut || !self.media.is_uncabled(&link.0))
     }
 
-    /// The shortest silence of its steady links: a serial line with much to carry is behind, and has to miss its own
-    /// next beat before it says the same as the network.
+    /// The shortest silence among the peer's stable links. A busy serial link lags, and must miss a heartbeat of its
+    /// own before it confirms the failure.
     pub(super) fn silent_from(&self, peer: &Peer) -> Silence {
         let steady = peer.links.sights.iter().filter(|(link, sight)| self.is_steady(peer, link, sight));
         steady.map(|(_, sight)| sight.silence).fold(peer.heard.silence, Silence::shorter)
     }
 }
 
-/// Serial ports are named by paths.
+/// Whether this is a serial link, which is named by its device path.
 pub(crate) fn is_line(link: &LinkName) -> bool {
     link.0.starts_with('/')
 }

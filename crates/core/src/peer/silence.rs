@@ -1,5 +1,6 @@
-//! How long a peer has been silent, as a whole and on each link, and what it was asked meanwhile.
-//! Not here: which silence is a verdict (verdict.rs, signs.rs), whether a medium works (node/cables.rs).
+//! Tracks how long a peer has been silent, overall and on each link, and how it has been probed meanwhile.
+//!
+//! See verdict.rs and signs.rs for when it is declared dead.
 
 use crate::clock::Clock;
 use crate::names::{LinkName, Sequence};
@@ -10,7 +11,7 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Silence counted in our own running time only: while we sleep we cannot hear.
+/// The time since a peer's last message, excluding stalls during which this node could not receive.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Silence {
     counted_from: Moment,
@@ -21,12 +22,12 @@ impl Silence {
         Silence { counted_from: now }
     }
 
-    /// At that moment.
+    /// The length of the silence at time `at`.
     pub(crate) fn lasting(&self, at: Moment) -> Duration {
         at.since(self.counted_from)
     }
 
-    /// The one that began later.
+    /// Returns whichever of the two silences began later.
     pub(crate) fn shorter(self, other: Silence) -> Silence {
         Silence { counted_from: self.counted_from.max(other.counted_from) }
     }
@@ -36,50 +37,50 @@ impl Silence {
         self.counted_from + span
     }
 
-    /// A stall of ours does not count; a long one starts the count anew, because frames may have been lost
-    /// meanwhile and a peer must get a full verdict time of our attention.
+    /// Subtracts a local stall. A long stall restarts the timer, because messages may have been dropped and the peer
+    /// must get a full timeout.
     pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
         self.counted_from = if long { now } else { (self.counted_from + stall).min(now) };
     }
 }
 
-/// What a peer was asked since it was heard last.
+/// The heartbeat requests sent to a peer since its last message.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Asked {
     pub(crate) count: u32,
-    /// The last time.
+    /// When the latest request was sent.
     pub(crate) at: Moment,
     first: Moment,
 }
 
 impl Asked {
-    /// When the first question was said, if there was one.
+    /// When the first request was sent, if any was.
     pub(crate) fn first(&self) -> Option<Moment> {
         (self.count > 0).then_some(self.first)
     }
 
-    /// Once more.
+    /// Counts a request sent at `now`.
     pub(crate) fn note(&mut self, now: Moment) {
         *self = Asked { count: self.count.saturating_add(1), at: now, first: self.first().unwrap_or(now) };
     }
 }
 
-/// One peer on one medium of this node.
+/// The state of one link to one peer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Sight {
     pub(crate) up: bool,
     pub(crate) last: Option<Moment>,
-    /// Since when it is up without a break.
+    /// Since when the link has been up continuously.
     pub(crate) up_since: Option<Moment>,
-    /// The highest number that it brought in the peer's present life.
+    /// The highest sequence number of the peer's current incarnation received on this link.
     newest: Option<Sequence>,
     pub(crate) silence: Silence,
-    /// When its machine last said there that nobody listens.
+    /// When the peer's host last reported on this link that the heartbeat port is closed.
     pub(crate) refused: Option<Moment>,
-    /// How far it was behind the fastest link, when that was last measured.
+    /// The last measured delay of this link relative to the fastest one.
     #[serde(default)]
     pub(crate) lag: Duration,
-    /// A number that another link has brought and this one has not, and when.
+    /// A sequence number that has arrived only on another link, and when. Used to measure `lag`.
     #[serde(default)]
     awaited: Option<(Sequence, Moment)>,
 }
@@ -87,7 +88,7 @@ pub(crate) struct Sight {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Links {
     pub(crate) sights: Table<LinkName, Sight>,
-    /// The last cable that brought its beats and went dead.
+    /// The latest carrier loss on a link that carried the peer's heartbeats.
     pub(crate) cut: Option<Cut>,
 }
 
@@ -99,8 +100,8 @@ impl Links {
         Links { sights: links.iter().map(|link| (link.clone(), sight.clone())).collect(), cut: None }
     }
 
-    /// Notes a frame on a link; true when the link comes up by it. What this link has brought before, or may have brought
-    /// before this node was started, as a recording that is played again, says nothing about it.
+    /// Records a message on a link, and returns true if that brings the link up. Ignores possible replays: numbers
+    /// already seen on this link, or from before this node started.
     pub(crate) fn see(&mut self, link: &LinkName, number: Option<Sequence>, floor: Sequence, now: Moment) -> bool {
         let Some(sight) = self.sights.get_mut(link) else { return false };
         if number.is_some() && number <= sight.newest.max(Some(floor).filter(|floor| floor.0 > 0)) {
@@ -120,12 +121,12 @@ impl Links {
         comes_up
     }
 
-    /// Another life counts from anywhere.
+    /// Forgets the sequence numbers, because a new incarnation may start at any number.
     pub(crate) fn forget_numbers(&mut self) {
         self.sights.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
     }
 
-    /// Those that have been silent for `span` and were up; they are down afterwards.
+    /// Marks the links that have been silent for `span` as down, and returns their names.
     pub(crate) fn drop_silent(&mut self, clock: &Clock, span: Duration) -> Vec<LinkName> {
         let mut dropped = Vec::new();
         for (name, sight) in self.sights.iter_mut() {
@@ -137,7 +138,7 @@ impl Links {
         dropped
     }
 
-    /// The silence so far was no fault of theirs.
+    /// Restarts the timeouts of all links, after a silence that was not a link fault.
     pub(crate) fn start_anew(&mut self, now: Moment) {
         self.sights.values_mut().for_each(|sight| sight.silence = Silence::starting(now));
     }
@@ -147,7 +148,7 @@ impl Links {
     }
 }
 
-/// A cable to the other machine went dead.
+/// A loss of carrier on a link to the peer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Cut {
     pub(crate) at: Moment,
@@ -155,7 +156,7 @@ pub(crate) struct Cut {
     pub(crate) examination: Examination,
 }
 
-/// How far hands is with the question whether that machine is there.
+/// The progress of a host check, in which the hands process tests whether the peer's host is up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Examination {
@@ -164,31 +165,32 @@ pub(crate) enum Examination {
     Over(Pulse),
 }
 
-/// The pulse of a peer's machine.
+/// The state of the host probe for one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Pulsing {
-    /// Where hands takes it; empty while it does not.
+    /// The links being probed. Empty while the probe is off.
     pub(crate) links: Vec<LinkName>,
-    /// How the machine answers; nothing while it does not.
+    /// The protocol that the host replies to, or `None` while it does not reply.
     pub(crate) answers: Option<Protocol>,
-    /// It stopped after the peer was heard last.
+    /// An interruption of probe replies that began after the peer's last message.
     pub(crate) stop: Option<Stop>,
-    /// A gap that the peer's daemon ended before its pulse did. It is remembered if the pulse is back by that moment.
+    /// A gap after which heartbeats resumed before probe replies did. It is recorded if replies resume by the given
+    /// deadline.
     #[serde(default)]
     pub(crate) open_gap: Option<(Duration, Moment)>,
-    /// Hands knows no third machine on these links, so a missing answer would decide nothing.
+    /// Whether no other host is known on these links, in which case missing replies cannot be blamed on the peer.
     #[serde(default)]
     pub(crate) lacks_neighbour: bool,
 }
 
-/// A pulse stopped.
+/// An interruption of a host's probe replies.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Stop {
     pub(crate) protocol: Protocol,
-    /// Since its last answer.
+    /// The time since the last probe reply.
     pub(crate) silence: Silence,
     pub(crate) noticed: Moment,
     pub(crate) examination: Examination,
-    /// When the machine answered again.
+    /// When the host replied again.
     pub(crate) over: Option<Moment>,
 }

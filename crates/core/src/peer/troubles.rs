@@ -1,6 +1,6 @@
-//! States of a peer between "well" and "gone", each with a name: it does not hear us, its frames are refused, its files
-//! differ, it speaks a later version. All of them are told, and none of them is silence.
-//! Not here: what they mean for a takeover (safety.rs).
+//! Detects and reports degraded peers: one-way links, rejected frames, a different configuration or a newer version.
+//!
+//! Such a peer is not silent. See group/safety.rs for the effect on failover.
 
 use crate::beat::BEAT_VERSION;
 use crate::cluster::Cluster;
@@ -13,18 +13,18 @@ use crate::status::Named;
 use crate::time::ms;
 use std::time::Duration;
 
-/// Linux answers one machine no more than once a second in this way (`icmp_ratelimit`), however often that one beats.
+/// Linux sends a host at most one ICMP port unreachable per second (`icmp_ratelimit`), whatever the heartbeat rate.
 const REFUSALS_APART: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// A frame of a peer was refused.
+    /// Records a rejected frame from a peer.
     pub(crate) fn heard_refused(&mut self, link: LinkName, node: &NodeName, why: Refusal, placed: bool) {
         let (now, fresh) = (self.clock.now, self.deadtime());
         let Some(peer) = self.peers.get_mut(node) else { return };
         Row::add(&mut peer.refused.row, (why, link, placed), fresh, now);
     }
 
-    /// Tells of rows of refused frames where nothing else of that peer is heard.
+    /// Reports peers from which only rejected frames arrive.
     pub(crate) fn note_refused(&mut self) {
         let (now, fresh, mut events) = (self.clock.now, self.deadtime(), Vec::new());
         for peer in self.peers.values_mut().filter(|p| !p.is_alive()) {
@@ -36,27 +36,28 @@ impl Cluster {
         events.into_iter().for_each(|event| self.outbox.tell(event));
     }
 
-    /// Does it hear this life of ours? Unknown of those that are gone and of Heartbeats.
+    /// Whether the peer has acknowledged our current incarnation. `None` for dead and legacy peers.
     pub(crate) fn hears_us(&self, peer: &Peer) -> Option<bool> {
         let speaks = peer.is_alive() && peer.life.beat.is_some();
         speaks.then(|| self.has_reached(peer, self.voice.first()))
     }
 
-    /// The same for people. A node that has just begun could not be heard yet, and calls nobody deaf.
+    /// Like `hears_us`, for display. A negative result is withheld until the peer has had time to receive our
+    /// heartbeats.
     pub(crate) fn known_to_hear_us(&self, peer: &Peer) -> Option<bool> {
         self.hears_us(peer).filter(|hears| *hears || peer.deaf.is_some_and(|(_, told)| told))
     }
 
-    /// A beat of ours and one of the peer's must have had the time to pass before it counts as deaf.
+    /// The delay before a one-way link is reported. It allows for one heartbeat in each direction.
     fn deaf_after(&self) -> Duration {
         self.patience().saturating_mul(2).max(self.settings.timing.warntime())
     }
 
-    /// Tells of peers that are heard and do not hear us, and of those that do again.
+    /// Reports live peers that do not receive our heartbeats, and their recovery.
     pub(crate) fn note_deaf(&mut self) {
         let (now, after) = (self.clock.now, self.deaf_after());
         let heard = |p: &Peer| self.hears_us(p);
-        // Nearly always there is nothing to say of anybody.
+        // Fast path: no peer has or had a one-way link.
         if self.peers.values().all(|p| p.deaf.is_none() && heard(p) != Some(false)) {
             return;
         }
@@ -75,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// What there is to say of a peer.
+    /// The peer's abnormal conditions, for `systole status`.
     pub(crate) fn named(&self, peer: &Peer) -> Vec<Named> {
         let fresh = self.deadtime();
         let mut named = Vec::new();
@@ -106,7 +107,7 @@ impl Cluster {
         named
     }
 
-    /// The machine at the other end of a link says that nothing listens for beats. Only in a pair is it known whose it is.
+    /// Records an ICMP port unreachable on a link. It can be attributed to a peer only in a pair.
     pub(crate) fn heard_unreachable(&mut self, link: &LinkName) {
         let now = self.clock.now;
         if let Some(sight) = self.partner_mut().and_then(|peer| peer.links.sights.get_mut(link)) {
@@ -114,7 +115,7 @@ impl Cluster {
         }
     }
 
-    /// Its machine answers for it, and not its daemon, for a person to see.
+    /// Whether the peer's host is up but its daemon is not running. For display only.
     fn is_without_daemon(&self, peer: &Peer) -> bool {
         let fresh = self.keepalive().max(REFUSALS_APART).saturating_mul(3);
         let refused = peer.links.sights.values().filter_map(|sight| sight.refused).max();

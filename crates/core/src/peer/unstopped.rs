@@ -1,5 +1,6 @@
-//! What a peer could not stop, by words of it that do not count for anything else: nobody takes that over.
-//! Not here: its present word, which replaces all of this once it has shown that it hears us (peer.rs).
+//! Groups that a peer failed to stop, according to old or unconfirmed heartbeats. Such groups must not fail over.
+//!
+//! The peer's current claims replace this record once it has proven that it is live.
 
 use crate::beat::{Beat, ClaimState};
 use crate::message::{Body, Message};
@@ -10,33 +11,33 @@ use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Unstopped {
-    /// In earlier lives. A recording of a newer life must not make that go away.
+    /// Failed stops of earlier incarnations. A replayed heartbeat of a newer one must not clear them.
     before: BTreeSet<GroupId>,
-    /// In the newest beat that was not believed, with its number. It may be a recording, but one of something true:
-    /// a replay of it beside those of an older life must not make that go away either.
+    /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
+    /// heartbeats must not clear them.
     doubted: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
-    /// What the disk knows.
+    /// The set that was last persisted.
     #[serde(default)]
     pub(super) kept: BTreeSet<GroupId>,
 }
 
 impl Unstopped {
-    /// As the disk has it.
+    /// Restores the persisted set.
     pub(super) fn remembered(kept: BTreeSet<GroupId>) -> Unstopped {
         Unstopped { before: kept.clone(), doubted: None, kept }
     }
 
-    /// Its present word replaces all of this.
+    /// Clears the record, because the peer's current claims supersede it.
     pub(super) fn is_replaced(&mut self) {
         (self.before, self.doubted) = (BTreeSet::new(), None);
     }
 
-    /// The life that said this is over, or its node is gone.
+    /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.
     pub(crate) fn outlives(&mut self, beat: &Beat) {
         self.before.extend(blocked(beat));
     }
 
-    /// This was heard and is not believed yet.
+    /// Records the failed stops from an unconfirmed heartbeat.
     pub(crate) fn doubt(&mut self, message: &Message) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let Body::Status { beat: Some(beat), .. } = &message.body else { return };
@@ -46,7 +47,7 @@ impl Unstopped {
         }
     }
 
-    /// Nothing of that group is left there.
+    /// Removes a group that is known to have stopped on the peer.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.before.remove(&group);
         self.doubted.iter_mut().for_each(|(_, groups)| groups.retain(|known| *known != group));
@@ -62,7 +63,7 @@ impl Unstopped {
 }
 
 impl Peer {
-    /// All that may be left there.
+    /// All groups that may still run on the peer after a failed stop.
     pub(super) fn unstopped(&self) -> BTreeSet<GroupId> {
         let said = self.life.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| blocked(beat));
         said.chain(self.unstopped.groups().copied()).collect()

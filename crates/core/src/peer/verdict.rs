@@ -1,5 +1,6 @@
-//! When a silent peer is dead: at deadtime, or earlier by a sign. Here is who may judge a silence, and what is asked first.
-//! Not here: the signs (signs.rs), whether a verdict allows a takeover (group/safety.rs).
+//! Declares a silent peer dead, at deadtime or earlier by fast failure detection, and sends the probes that come first.
+//!
+//! See signs.rs for the signs of failure, and group/safety.rs for whether a failover may follow.
 
 use super::signs::{Reading, Sign};
 use crate::cluster::Cluster;
@@ -18,14 +19,14 @@ use crate::timing::Timing;
 use crate::vote::Rule;
 use std::time::Duration;
 
-/// This many questions to a daemon follow each other closely, and at most fifty more until deadtime. A serial line holds no more,
-/// and a peer doubts numbers that ran far ahead.
+/// The number of heartbeat requests sent in quick succession; at most fifty more follow until deadtime. More would
+/// overload a serial link, and the peer distrusts large jumps in sequence numbers.
 const CLOSE: u32 = 10;
 const LATER: Duration = Duration::from_millis(100);
-/// A Heartbeat answers each question with a list of nodes, so it gets only this many.
+/// The maximum number of requests to a legacy peer, which answers each with a full node list.
 const OLD: u32 = 3;
 
-/// A verdict before deadtime, and the silence after which it comes.
+/// A failure timeout from fast failure detection, and its reason.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Early {
     pub(crate) verdict: Verdict,
@@ -41,26 +42,27 @@ impl Settings {
 impl Cluster {
     /// The other node of a pair.
     pub(crate) fn partner(&self) -> Option<&Peer> {
-        self.peers.values().next().filter(|_| self.settings.is_pair())
+        if self.settings.is_pair() { self.peers.values().next() } else { None }
     }
 
     pub(crate) fn partner_mut(&mut self) -> Option<&mut Peer> {
-        self.peers.values_mut().next().filter(|_| self.settings.is_pair())
+        if self.settings.is_pair() { self.peers.values_mut().next() } else { None }
     }
 
-    /// In a pair a node may act on a silence. Among more nodes a third one may still hear the silent one, so it takes a majority.
+    /// Whether this node may fail over from a silent peer. With more than two nodes that needs a quorum, since another
+    /// node may still reach the peer.
     pub(crate) fn judges_silence(&self) -> bool {
         self.settings.is_pair()
             || self.rule() == Rule::Majority
             || self.peers.values().any(|peer| self.is_newcomer(peer))
     }
 
-    /// The peers on whose silence this node may act.
+    /// The peers from which this node may take over if they fall silent.
     pub(crate) fn judged(&self) -> impl Iterator<Item = &Peer> {
         self.peers.values().filter(|peer| self.judges_silence() && !self.is_newcomer(peer))
     }
 
-    /// The least silence before a sign counts against a peer, or why none counts.
+    /// The minimum timeout of fast failure detection for a peer, or the reason why it does not apply.
     pub(super) fn sign_floor(&self, peer: &Peer) -> Result<Duration, Verdict> {
         let floor = self.settings.timing.fastdead().floor().ok_or(Verdict::Off)?;
         if !self.judges_silence() || !peer.is_alive() {
@@ -72,25 +74,25 @@ impl Cluster {
         Ok(floor)
     }
 
-    /// What each sign says of a peer.
+    /// Evaluates every sign of failure for a peer.
     fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (Sign, Reading)>, Verdict> {
         let floor = self.sign_floor(peer)?;
         Ok(Sign::ALL.into_iter().map(move |sign| (sign, sign.read(self, peer, floor))))
     }
 
-    /// Since when a cable or the pulse speaks against a living peer.
+    /// When carrier loss or the host probe first suggested that a live peer has failed.
     pub(crate) fn first_sign(&self, peer: &Peer) -> Option<Moment> {
         self.signs(peer).ok()?.filter_map(|(_, read)| read.ask_daemon).min()
     }
 
-    /// The verdict time in force for a living peer, or why it is deadtime.
+    /// The current fast failure timeout of a live peer, or the reason why deadtime applies.
     pub(crate) fn early_limit(&self, peer: &Peer) -> Result<Early, Verdict> {
         let signs = self.signs(peer)?;
-        // Frames in its name are refused. They may be its own (decision 16).
+        // Rejected frames with the peer's name are arriving, so it may be alive (decision 16).
         if peer.refused.row.is_some() {
             return Err(Verdict::Unread);
         }
-        // It hears no question, so a missing answer says nothing.
+        // The peer does not receive our requests, so a missing reply proves nothing.
         if self.hears_us(peer) == Some(false) {
             return Err(Verdict::Deaf);
         }
@@ -98,17 +100,18 @@ impl Cluster {
         signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(Verdict::NotEarlier), Result::or)
     }
 
-    /// The verdict on a peer, if a sign gives one at this moment.
+    /// The reason to declare the peer dead now, if fast failure detection gives one.
     fn early_verdict(&self, peer: &Peer) -> Option<Verdict> {
         let Early { verdict, after } = self.early_limit(peer).ok()?;
         let silence = if verdict == Verdict::Early { self.silent_from(peer) } else { peer.heard.silence };
-        // A peer that speaks of a newer life is not silent.
+        // A peer with a pending new incarnation is not silent.
         let silent = peer.candidate.is_none() && self.clock.due(silence.reaches(after));
         let due = silent && !self.clock.stalls.draining && self.life.hands.up;
         (due && self.wire_is_empty(peer)).then_some(verdict)
     }
 
-    /// It holds something that this node would take, and no machine answers for any address of that.
+    /// Whether the peer holds groups that would fail over to this node, and no host answers ARP for any of their
+    /// addresses.
     fn wire_is_empty(&self, peer: &Peer) -> bool {
         let old = peer.is_old();
         let held = |index: &usize| peer.holds(self.groups[*index].settings.id) || old && self.peer_has(*index);
@@ -120,7 +123,7 @@ impl Cluster {
         held.peek().is_some() && held.all(silent)
     }
 
-    /// Verdicts of silence, for peers and for their links.
+    /// Declares the peers and links dead that have timed out.
     pub(crate) fn detect(&mut self) {
         self.try_candidates();
         let timing = self.settings.timing;
@@ -132,7 +135,7 @@ impl Cluster {
         let dead: Vec<_> = self.peers.values().filter_map(verdict).collect();
         let (now, mut events) = (self.clock.now, Vec::new());
         for peer in self.peers.values_mut() {
-            // The silence of a node that is being restarted says nothing of its links.
+            // Missing heartbeats during an announced restart are not a link fault.
             if peer.away.is_none() {
                 let links = peer.links.drop_silent(&self.clock, timing.deadtime());
                 events.extend(links.into_iter().map(|link| Event::LinkDead { node: peer.name.clone(), link }));
@@ -146,12 +149,12 @@ impl Cluster {
         dead.iter().for_each(|(node, _)| self.remember_peer(node, true));
         events.into_iter().for_each(|event| self.tell(event));
         if !dead.is_empty() {
-            // The known life is over. A next one that has been speaking counts before anything is taken.
+            // Accept any pending incarnation of the dead peer before a failover can start.
             self.try_candidates();
         }
     }
 
-    /// Has hands examine a peer's machine for each sign that calls for it.
+    /// Requests a host check for each sign of failure that needs one now.
     pub(crate) fn ask_machine(&mut self) {
         let mut due = Vec::new();
         for peer in self.judged() {
@@ -172,7 +175,9 @@ impl Cluster {
 
     pub(crate) fn examined(&mut self, node: &NodeName, pulse: Pulse) {
         let Some(peer) = self.peers.get_mut(node) else { return };
-        if let Some(stop) = peer.pulse.stop.as_mut().filter(|_| pulse == Pulse::Beats) {
+        if let Some(stop) = &mut peer.pulse.stop
+            && pulse == Pulse::Beats
+        {
             stop.over.get_or_insert(self.clock.now);
         }
         for sign in Sign::ALL {
@@ -182,12 +187,13 @@ impl Cluster {
         }
     }
 
-    /// From when a sign has the wire asked in short rounds, and their length.
+    /// When a sign of failure requires short rounds of ARP probes to start, and the length of a round.
     pub(crate) fn asks_wire_from(&self, peer: &Peer) -> Option<(Moment, Duration)> {
         self.signs(peer).ok()?.find_map(|(sign, read)| Some((read.ask_wire?, sign.probe_time(self))))
     }
 
-    /// Asks the daemon of a suspected peer to speak. Its answer waits for no beat, and loss would have to hit many in a row.
+    /// Requests a heartbeat from a suspected peer. A live peer replies immediately, and repeated requests rule out
+    /// packet loss.
     pub(crate) fn ask_daemon(&mut self) {
         if self.clock.stalls.draining {
             return;
@@ -196,16 +202,18 @@ impl Cluster {
         let Some(node) = due.map(|peer| peer.name.clone()) else { return };
         self.peers.get_mut(&node).into_iter().for_each(|peer| peer.heard.asked.note(self.clock.now));
         self.say_to(&node, Body::ReqNodes);
-        // Signs count unanswered questions, so they are read again.
+        // Reconcile again immediately, because the signs of failure depend on the number of unanswered requests.
         self.clock.ring();
     }
 
     fn next_question(&self, peer: &Peer) -> Option<Moment> {
-        self.sign_floor(peer).ok().filter(|_| !peer.is_leaving())?;
+        if self.sign_floor(peer).is_err() || peer.is_leaving() {
+            return None;
+        }
         let late = peer.heard.silence.reaches(self.settings.timing.suspicion());
         let suspected = self.first_sign(peer).map_or(late, |sign| sign.min(late));
         match peer.heard.asked.count {
-            // A last word may still have been on its way when its cable went dead.
+            // The peer's last message may have been in flight when the carrier dropped, so wait briefly after it.
             0 if peer.cut().is_some() => peer.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),
             0 => Some(suspected),
             OLD.. if peer.is_old() => None,
@@ -214,14 +222,14 @@ impl Cluster {
         }
     }
 
-    /// Did an examination find its machine down, and does that still hold? Once a link of this node has come back, a cable may
-    /// have been out, and only the whole silence counts.
+    /// Whether the peer failed a host check that is still valid. If a local link has come back since, the fault may
+    /// have been ours, and only deadtime counts.
     pub(crate) fn is_shown_down(&self, peer: &Peer) -> bool {
         peer.is_down() && peer.heard.last.is_some_and(|at| at > self.media.reconnected)
     }
 }
 
-/// How long a peer may be silent; `None` when it is gone already.
+/// The peer's regular failure timeout. `None` if it is already dead or shut down.
 pub(crate) fn verdict_time(peer: &Peer, timing: Timing) -> Option<Duration> {
     match peer.presence {
         Presence::Alive { .. } => Some(peer.patience(timing.deadtime())),
@@ -230,7 +238,7 @@ pub(crate) fn verdict_time(peer: &Peer, timing: Timing) -> Option<Duration> {
     }
 }
 
-/// A node that was gone gets its own groups back, even those moved by hand, once it has been there for long enough.
+/// Marks the home groups of a lost node for failback once it is stable again, including groups that an operator moved.
 pub(super) fn owed_home(groups: &mut [crate::group::Group], node: &NodeName) {
     for group in groups.iter_mut().filter(|g| g.settings.home() == Some(node)) {
         if let Some(hold) = group.hold_mut() {

@@ -1,5 +1,6 @@
-//! The talk with the other voices: their answers to our beats, our own word, and when it cannot wait for the next beat.
-//! Not here: what follows for the rule (stepping.rs), a holder (lease.rs) and a taker (motion.rs).
+//! Exchanges votes with the other voters: reads their replies, builds our vote, and decides when to send it early.
+//!
+//! See stepping.rs for rule changes, lease.rs for the active node, and motion.rs for failover.
 
 use super::ballot::Voter;
 use crate::beat::{Beat, ClaimState};
@@ -12,11 +13,12 @@ use crate::time::Moment;
 use crate::vote::{Cause, Motion, Rule, ThirdVoice, Vote};
 use std::time::Duration;
 
-/// A node that holds nothing asks at the pace of its beats after this time: a split may last for days.
+/// How long a standby repeats its vote request rapidly. It then uses regular heartbeats, since a partition may last for
+/// days.
 const HURRY_FOR: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// When the beat of ours was said that this one names.
+    /// The send time of our heartbeat that `beat` acknowledges.
     fn named_in(&self, beat: &Beat) -> Option<Moment> {
         let (me, life) = (&self.settings.me, self.life.identity.generation);
         self.voices.said_at(beat.hears.iter().find(|h| h.node == *me && h.generation == life)?.sequence)
@@ -26,14 +28,15 @@ impl Cluster {
         self.named_in(peer.life.beat.as_ref()?)
     }
 
-    /// The witness needs no proof of freshness: its word counts from the beat of ours that it names.
+    /// Handles a reply of the witness daemon. Replays are harmless, because a lease starts when the acknowledged
+    /// heartbeat was sent.
     pub(crate) fn heard_witness(&mut self, message: &Message) {
         let Body::Status { beat: Some(beat), .. } = &message.body else { return };
         if let Some(hears) = beat.hears.iter().find(|hears| hears.node == self.settings.me) {
             self.outlive(hears);
         }
         let mark = beat.vote.and_then(|word| word.folder).map(|book| book.mark);
-        // A line is true for ever, however old the word that tells it.
+        // A granted term is never revoked, so accept it from a reply of any age.
         beat.copies.iter().for_each(|word| self.heard_line(word.copy, mark.map(|mark| (mark, word.line))));
         let (Some(word), said @ Some(_)) = (beat.vote, self.named_in(beat)) else { return };
         if said >= self.voices.contact.answered {
@@ -46,7 +49,8 @@ impl Cluster {
         }
     }
 
-    /// Before the groups are settled: the answers, the vote of this node, the rule, the lease.
+    /// Processes the voters' replies and updates our vote, the rule and the lease. Must run before the groups are
+    /// reconciled.
     pub(crate) fn settle_voices(&mut self) {
         if self.settings.third.is_none() {
             return;
@@ -64,13 +68,16 @@ impl Cluster {
         self.settle_isolation();
     }
 
-    /// The partner's word about the folder counts while it answers us: then it takes nothing by an earlier number.
+    /// Adopts the latest store entry from a peer that acknowledges our heartbeats. Such a peer will not fail over on
+    /// the strength of an earlier entry.
     fn read_folder_word(&mut self) {
         let Some(peer) = self.partner().filter(|peer| peer.is_alive()) else { return };
         let fresh = peer.heard.last == Some(self.clock.now) && peer.life.proof.given && !peer.life.lags;
-        let told = self.word_of(peer).and_then(|word| word.folder).filter(|_| fresh);
+        let announced = self.word_of(peer).and_then(|word| word.folder);
         self.voices.row.won &= self.motion().is_some();
-        told.into_iter().for_each(|newest| self.voices.row.told(newest));
+        if fresh && let Some(newest) = announced {
+            self.voices.row.told(newest);
+        }
     }
 
     fn cast_vote(&mut self) {
@@ -79,7 +86,7 @@ impl Cluster {
         }
         let voter = |peer: &Peer| {
             let patience = peer.patience(self.deadtime());
-            // The vote may be due at that moment.
+            // Schedule a wake-up for when the peer times out, since our vote may change then.
             self.clock.due(peer.heard.silence.reaches(patience));
             let silence = peer.heard.silence.lasting(self.clock.now);
             Voter { seat: self.seat(&peer.name), silence, patience, word: self.word_of(peer) }
@@ -91,12 +98,14 @@ impl Cluster {
         self.voices.ballot.out.take_if(|out| self.voices.agreed.spares == Some(*out));
     }
 
-    /// After the groups are settled: what the next beat says, and what the folder is asked.
+    /// Builds the vote for the next heartbeat and sends any due store request. Must run after the groups are
+    /// reconciled.
     pub(crate) fn ask_voices(&mut self) {
-        // A witness answers only such a word, so a Heartbeat never hears of one.
+        // Send no vote while there is a legacy peer. The witness answers only votes, so Heartbeat never receives its
+        // messages.
         let third = self.settings.third.as_ref().filter(|_| !self.peers.values().any(Peer::is_old));
         let word = third.map(|third| self.own_word(third.digest));
-        // A holder that is alone creates numbers all the time, and nobody waits to hear of them.
+        // A new store entry needs no extra heartbeat: an active node without its peer creates them constantly.
         let urgent = |word: Option<Vote>| word.map(|word| Vote { folder: None, asks: false, ..word });
         let (before, asks) = (self.voices.word, word.is_some_and(|word| word.asks));
         let begins = asks && before.is_none_or(|before| !before.asks || Some(before.motion) != word.map(|w| w.motion));
@@ -104,7 +113,11 @@ impl Cluster {
             self.voice.speak_now();
         }
         self.voices.word = word;
-        self.voices.asks_since = self.voices.asks_since.filter(|_| asks && !begins).or(asks.then_some(self.clock.now));
+        self.voices.asks_since = match self.voices.asks_since {
+            _ if !asks => None,
+            Some(since) if !begins => Some(since),
+            _ => Some(self.clock.now),
+        };
         self.ask_folder();
     }
 
@@ -160,7 +173,7 @@ impl Cluster {
                 || witness_late)
     }
 
-    /// When to say the beat again, because no voice has answered it.
+    /// When to repeat a heartbeat that no voter has answered.
     pub(crate) fn ask_voices_at(&self) -> Option<Moment> {
         let since = self.voices.asks_since?;
         let since = self.voices.doubt.map_or(since, |doubt| doubt.max(since));
@@ -172,7 +185,7 @@ impl Cluster {
         Some(self.voice.last_said + pause.min(self.keepalive()))
     }
 
-    /// Is that beat to be answered at once? Two nodes that both ask must not chase each other.
+    /// Whether to reply to this heartbeat immediately. Rate-limited, so that two nodes that both ask do not loop.
     pub(crate) fn asks_for_answer(&self, beat: &Beat) -> bool {
         beat.vote.is_some_and(|word| word.asks) && self.clock.now.since(self.voice.last_said) >= PROBE_PAUSE / 2
     }

@@ -1,7 +1,7 @@
 //! The challenge across nodes, which proves that both use the same witness store and that it keeps its writes.
 //!
-//! Each node writes a random value to the store, reads it back and announces it in its heartbeats. Its peer must find the value
-//! there, and be refused the same name. Not here: the requests (systole, hands/folder), the numbers of the lease (row.rs).
+//! Each node writes a random value to the store, reads it back and announces it in its heartbeats. Its peer must find
+//! the value there, and must fail to create the same name. The hands process makes the requests; see row.rs for leases.
 
 pub(super) mod state;
 
@@ -13,11 +13,11 @@ use crate::time::Moment;
 use crate::vote::{Challenge, Response, ThirdVoice};
 use std::time::Duration;
 
-/// The least time by which evidence may outlast the period of the challenge.
+/// The minimum time for which a passed challenge stays valid after the next one is due.
 const GRACE: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// The periods of a look and of the challenge. `None` unless the witness is a store.
+    /// The polling interval and the challenge interval. `None` unless the witness is a store.
     fn challenge_periods(&self) -> Option<(Duration, Duration)> {
         match self.third_voice().filter(|_| self.is_extended())? {
             ThirdVoice::Folder { look_every, challenge_every, .. } => Some((*look_every, *challenge_every)),

@@ -1,5 +1,5 @@
-//! When a node asks its folder, and what the answer is worth.
-//! Not here: the rule of the numbers (row.rs).
+//! Schedules requests to the witness store and evaluates the responses. See row.rs for how its numbered entries act as
+//! votes.
 
 use super::row::Purpose;
 use crate::cluster::Cluster;
@@ -10,15 +10,15 @@ use crate::time::{Moment, ms};
 use crate::vote::{Cause, Newest, Rule, ThirdVoice};
 use std::time::Duration;
 
-/// The other node gets this long to renew a lease that has merely grown old, so that a healthy pair creates no numbers.
+/// How long the peer gets to renew an ageing lease before the store is used, so that a healthy pair creates no entries.
 const NODE_FIRST: Duration = Duration::from_millis(50);
-/// A folder that failed is looked at again this soon.
+/// The initial retry delay after a failed store request.
 const AGAIN: Duration = Duration::from_secs(2);
 /// The first request includes the login and the checks of a new store, so it may take this long.
 const FIRST_WITHIN: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    /// One question at a time, so that a folder that hangs piles nothing up.
+    /// Sends the store request that is due. Only one is in progress at a time, so none pile up if the store hangs.
     pub(super) fn ask_folder(&mut self) {
         let Some(ThirdVoice::Folder { look_every, .. }) = self.third_voice() else { return };
         let (row, look_every) = (&self.voices.row, *look_every);
@@ -32,14 +32,14 @@ impl Cluster {
         let cause = self.motion().map(|motion| motion.cause);
         let wanted = self.repair_first(self.folder_wanted(cause));
         let create = wanted.and_then(|purpose| row.next(purpose, cause == Some(Cause::Taken)));
-        let create = create.filter(|_| self.is_agreed_folder());
+        let create = if self.is_agreed_folder() { create } else { None };
         let troubled = self.voices.contact.trouble.is_some();
         let pause = match wanted {
             Some(_) if create.is_some() && !troubled => Duration::ZERO,
             Some(Purpose::Renew) => HURRY,
             Some(Purpose::Repair) => self.retry_pause(look_every),
             Some(_) => self.settings.timing.renewal(),
-            // Or the other node has found it so.
+            // Poll sooner after an error. `Falling` means that the store may have failed for the peer.
             None if troubled || self.rule() == Rule::Falling => self.retry_pause(look_every),
             None => look_every,
         };
@@ -59,8 +59,9 @@ impl Cluster {
         (AGAIN * (1 << doublings)).min(look_every)
     }
 
-    /// In a store that was rolled back no failover is won before the gap is closed, since a peer that has restarted would compete
-    /// for a lower name. A node that is barred must not hide that number from itself while its creator may hold a lease.
+    /// Gives priority to repairing a store that was rolled back. Until then a failover is unsafe, since a restarted
+    /// peer would compete for a lower number. An excluded node repairs only after the peer's lease has expired, because
+    /// the repair hides the entry that excludes it.
     fn repair_first(&self, wanted: Option<Purpose>) -> Option<Purpose> {
         let row = &self.voices.row;
         if row.rolled_back.is_none() || wanted == Some(Purpose::Renew) && !row.barred {
@@ -75,12 +76,16 @@ impl Cluster {
         self.clock.due(row.moved + self.deadtime()) && row.is_quiet(self.deadtime(), self.clock.now)
     }
 
-    /// Why the folder is needed now. `Look`: a taker watches whether the holder goes on creating numbers.
+    /// The store operation that is needed now. With `Look`, a standby checks whether the active node still renews its
+    /// lease.
     fn folder_wanted(&self, cause: Option<Cause>) -> Option<Purpose> {
         let row = &self.voices.row;
-        let peer = self.partner().filter(|_| self.rule() == Rule::Majority)?;
+        if self.rule() != Rule::Majority {
+            return None;
+        }
+        let peer = self.partner()?;
         let takes = matches!(cause, Some(Cause::Sign | Cause::Silence)) && !self.is_seconded(peer);
-        // Each number of the holder would have refused one of ours, so none is missed.
+        // No need to wait for deadtime: if the active node has created an entry unnoticed, creating ours fails.
         let unchanged = cause == Some(Cause::Sign) && !row.barred && Some(row.moved) <= peer.heard.last;
         if takes && (unchanged || row.won || cause == Some(Cause::Silence) && self.is_row_quiet()) {
             return Some(Purpose::Win);
@@ -115,7 +120,9 @@ impl Cluster {
         if rolled_back.is_some() || before.newest.is_some_and(|before| before.mark != newest.mark) {
             self.voices.challenges.void();
         }
-        if let Some(to) = rolled_back.filter(|_| !self.voices.challenges.has_fault()) {
+        if let Some(to) = rolled_back
+            && !self.voices.challenges.has_fault()
+        {
             self.tell(Event::StoreRolledBack { from: before.floor, to });
         }
         if purpose == Purpose::Repair {
@@ -124,25 +131,26 @@ impl Cluster {
         }
     }
 
-    /// The time that the store has for the request under way.
+    /// The timeout of the store request in progress.
     fn answer_within(&self) -> Duration {
         let is_first = self.voices.contact.answered.is_none() && self.is_extended();
         self.settings.timing.witness_within().max(if is_first { FIRST_WITHIN } else { Duration::ZERO })
     }
 
-    /// The trouble with a request of that moment, if its answer has come too late for a lease.
+    /// An error message if the request sent at `asked_at` took too long to renew a lease.
     pub(super) fn slowness(&self, asked_at: Moment) -> Option<String> {
         let (took, within) = (self.clock.now.since(asked_at.max(self.awake_since())), self.answer_within());
-        (took > within).then(|| format!("it took {} ms to answer, and a lease leaves {} ms", ms(took), ms(within)))
+        (took > within)
+            .then(|| format!("the witness store took {} ms to respond; the limit is {} ms", ms(took), ms(within)))
     }
 
-    /// Is it the folder that both nodes saw, as far as that is known?
+    /// Whether the store has the identity that both nodes agreed on. True while either identity is unknown.
     pub(super) fn is_agreed_folder(&self) -> bool {
         let both = self.voices.agreed.folder.zip(self.voices.row.newest);
         both.is_none_or(|(agreed, newest)| agreed == newest.mark)
     }
 
-    /// When the question under way is overdue.
+    /// The deadline of the store request in progress.
     pub(super) fn folder_overdue_at(&self) -> Option<Moment> {
         let challenged_at = self.voices.challenges.asked.map(|(_, at)| at);
         let asked_at = self.voices.row.asked.and(self.voices.row.asked_at).or(challenged_at)?;

@@ -1,7 +1,8 @@
-//! Nodes that do not count in a decision: one that hears no other voter, and a third node that has never run.
+//! Nodes whose consent is not needed: one that receives nothing from other voters, and a third node that has never run.
 //!
-//! An isolated node announces in its heartbeats that it holds nothing. If these still arrive, as behind a network card that only
-//! sends, its peer asks for a vote against it, as if it were silent. Not here: the vote itself (motion.rs, ballot.rs).
+//! An isolated node announces in its heartbeats that it holds nothing. If these still arrive, as with an interface that
+//! can only send, its peer requests a vote against it as if it were unreachable. See motion.rs and ballot.rs for that
+//! vote.
 
 use crate::cluster::Cluster;
 use crate::names::Sequence;
@@ -10,7 +11,7 @@ use crate::time::Moment;
 use crate::vote::{Rule, ThirdVoice};
 
 impl Cluster {
-    /// This node needs a lease, has none, and hears nobody who could give one.
+    /// Whether this node needs a lease, has none, and reaches no voter that could grant one.
     pub(crate) fn lacks_quorum(&self) -> bool {
         let no_witness =
             || self.third_voice() == Some(&ThirdVoice::Node) || self.is_witness_lost() || !self.is_agreed_folder();
@@ -25,7 +26,7 @@ impl Cluster {
         if std::mem::replace(&mut self.voices.isolated, isolated) && !isolated {
             self.voices.rejoined = Some(Sequence(self.voice.said.0.saturating_add(1)));
         }
-        // The first heartbeats after a partition may still say so, although their sender hears this node by now.
+        // Ignore the flag just after a partition ends: the peer's first heartbeats may still carry it.
         let lasts = |peer: &Peer| peer.alive_since().is_some_and(|since| self.clock.due(since + self.patience()));
         let says_so = |peer: &Peer| self.word_of(peer).is_some_and(|word| word.isolated) && lasts(peer);
         if self.peers.values().all(|peer| peer.isolated_since.is_some() == says_so(peer)) {
@@ -33,7 +34,7 @@ impl Cluster {
         }
         let says_so: Vec<bool> = self.peers.values().map(says_so).collect();
         for (peer, isolated) in self.peers.values_mut().zip(says_so) {
-            peer.isolated_since = peer.isolated_since.or(Some(self.clock.now)).filter(|_| isolated);
+            peer.isolated_since = isolated.then_some(peer.isolated_since.unwrap_or(self.clock.now));
         }
     }
 
@@ -41,7 +42,8 @@ impl Cluster {
         self.voices.isolated
     }
 
-    /// The first heartbeat after the last isolation. A peer that has not heard it may start any group without this node's consent.
+    /// The first heartbeat after the last isolation. A peer that has not received it may start any group without this
+    /// node's consent.
     pub(crate) fn rejoined(&self) -> Option<Sequence> {
         self.voices.rejoined
     }
@@ -52,8 +54,8 @@ impl Cluster {
         peer.isolated_since.filter(|_| can_vote && peer.is_alive() && !peer.holds_any(|_| true))
     }
 
-    /// Was that peer added to the files of a pair, and has never been heard? It can hold nothing, because a new node needs a vote.
-    /// So the two others go on as a pair until all three have met.
+    /// Whether the peer was added to a pair's configuration and has never been seen. It cannot hold a group without a
+    /// vote, so the other two act as a pair until all three have been in contact.
     pub(crate) fn is_newcomer(&self, peer: &Peer) -> bool {
         let unknown = |peer: &Peer| peer.life.generation.is_none() && peer.candidate.is_none();
         let grows = || self.is_extended() && self.third_voice() == Some(&ThirdVoice::Node) && self.rule() == Rule::Pair;

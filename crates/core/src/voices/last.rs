@@ -1,6 +1,8 @@
-//! The last node, after its peers have left in good order. The last peer to leave gives up its vote: it promises, on its disk, not
-//! to count the remaining node out until that has heard it again. So no majority can form against that node, and it needs no lease.
-//! Not here: writing the promise (stepping.rs).
+//! Lets the last node keep running after its peers have shut down cleanly.
+//!
+//! The last peer to leave gives up its vote: it persists a promise not to vote against the remaining node until they
+//! are in contact again. No majority can then form against that node, so it needs no lease. See stepping.rs for how the
+//! promise is persisted.
 
 use super::Disk;
 use crate::cluster::Cluster;
@@ -8,7 +10,7 @@ use crate::peer::Peer;
 use crate::vote::{Rule, Seat, ThirdVoice};
 use std::time::Duration;
 
-/// A node leaves without its promise if the disk takes longer.
+/// How long a shutdown waits for the promise to be persisted.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn stays(peer: &Peer) -> bool {
@@ -16,7 +18,7 @@ pub(super) fn stays(peer: &Peer) -> bool {
 }
 
 impl Cluster {
-    /// Does a promise count in this cluster? In a pair with a witness, both nodes must know of it.
+    /// Whether a node can give up its vote at shutdown. In a pair with a witness, both nodes must support that.
     fn knows_promises(&self) -> bool {
         let both_know = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
         self.rule() == Rule::Majority && (self.third_voice() == Some(&ThirdVoice::Node) || both_know)
@@ -32,7 +34,7 @@ impl Cluster {
         }
     }
 
-    /// The node to which this one should be bound from now on.
+    /// The node that this one should promise not to vote against, if any.
     pub(super) fn next_spared(&self) -> Option<Seat> {
         let (spared, leaves) = (self.voices.agreed.spares, self.life.is_leaving());
         if spared.is_some() {
@@ -44,13 +46,14 @@ impl Cluster {
         last.filter(|last| self.voices.ballot.out != Some(*last))
     }
 
-    /// The goodbye waits, so that the last node hears the promise.
+    /// Whether the shutdown must wait for the promise to be persisted, so that the last node receives it.
     pub(crate) fn is_promising(&self) -> bool {
         self.knows_promises()
             && matches!(self.voices.disk, Disk::Writing(since) if !self.clock.due(since + WRITTEN_WITHIN))
     }
 
-    /// Takes a promise in the moment in which it is heard. It is void once a node is back, which may hold groups from then on.
+    /// Accepts a departing peer's promise, only at the moment it arrives. The promise ends when any peer returns, since
+    /// that peer may then hold groups.
     pub(super) fn settle_last(&mut self) {
         let (me, now) = (Some(self.seat(&self.settings.me)), Some(self.clock.now));
         let promises = |peer: &Peer| {
@@ -63,12 +66,13 @@ impl Cluster {
         self.voices.vouched = (before || promised) && !company;
         self.voices.spared = (self.voices.spared || promised) && !company && self.is_extended();
         if before && company {
-            // Its first answer is still to come, and it counts no silence from before this moment.
+            // Start a lease now. The returning peer has not replied yet, but its timeout for this node cannot have
+            // started earlier.
             self.voices.by_node = now;
         }
     }
 
-    /// The node whose promise protects that silent peer.
+    /// The node that has promised not to vote against the unreachable peer.
     pub(super) fn spared_by(&self, silent: &Peer) -> Option<&crate::NodeName> {
         let seat = Some(self.seat(&silent.name));
         let other = self

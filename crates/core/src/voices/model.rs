@@ -1,6 +1,8 @@
-//! The rules of the third voice, tried exhaustively: one group, two nodes, time in ticks. In each tick any message may be lost, and
-//! anybody may crash at any moment. No node may take by silence what the other one holds, unless both follow the rule of a pair.
-//! The decisions are the shipped ones (`Rule`, `Ballot`, `Row`). Not here: signs, and machines that stand still (systole-sim).
+//! Exhaustive model check of the quorum rules, with one group, two nodes and discrete time.
+//!
+//! Any message may be lost and any voter may crash at any time. The invariant: no node takes over a group that its peer
+//! still holds, unless both follow `Rule::Pair`. The decisions are the production code (`Rule`, `Ballot`, `Row`).
+//! systole-sim covers fast failure detection and stalls.
 
 mod folder;
 mod machine;
@@ -9,7 +11,8 @@ use crate::vote::Rule;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
-/// In ticks. A lease counts from the sending of what was answered, patience from the last hearing.
+/// The model's parameters, in ticks. The lease counts from sending an acknowledged heartbeat, the timeout from the last
+/// one received.
 #[derive(Debug, Clone, Copy)]
 struct Game {
     lease: u8,
@@ -25,13 +28,13 @@ enum Mistake {
     NoTransit,
     /// A witness that was restarted calls a node dead at once.
     Forgetful,
-    /// A taker does not wait for a quiet folder.
+    /// A standby does not wait for the lease in the store to expire.
     Blind,
-    /// A holder believes a creation that failed.
+    /// An active node treats a failed store write as a lease renewal.
     Late,
-    /// A node leaves a middle step before its peer has confirmed that it knows of it.
+    /// A node leaves a transitional rule before its peer has acknowledged it.
     Unconfirmed,
-    /// A node that has given up its vote takes by silence all the same.
+    /// A node that has given up its vote still takes over on a timeout.
     BrokenPromise,
 }
 
@@ -39,27 +42,29 @@ enum Mistake {
 const UNHEARD: i8 = -2;
 
 const RIGHT: Game = Game { lease: 2, patience: 3, mistake: None, promises: false };
-/// Promises multiply the states, so they have tests of their own in the full tier.
+/// Giving up votes at shutdown multiplies the states, so separate tests in the full tier cover it.
 const WITH_PROMISES: Game = Game { promises: true, ..RIGHT };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
     holds: bool,
-    /// The number of its rule, and by how much that of the other node was ahead when it was heard last.
+    /// This node's rule number. `lead` is how far ahead the peer's was in its last heartbeat.
     number: u8,
     lead: i8,
     /// The other node has confirmed that it knows this node's number.
     confirmed: bool,
-    /// This node has given up its vote, on disk; the other one has done so, and this node needs no lease.
+    /// Whether this node has given up its vote (persisted). `spared` means that the peer has, so this node needs no
+    /// lease.
     spares: bool,
     spared: bool,
-    /// Ages: of what it heard of the other node, and of its newest words that the other node and the witness have answered.
+    /// Ages in ticks: of the peer's last heartbeat, and of our latest heartbeats acknowledged by the peer and by the
+    /// witness.
     heard: u8,
     by_node: u8,
     by_witness: u8,
 }
 
-/// Two holders.
+/// The invariant is violated: both nodes hold the group.
 #[derive(Debug, PartialEq, Eq)]
 struct Doubled;
 
@@ -75,7 +80,7 @@ impl Node {
         Node { holds, number, lead: UNHEARD, confirmed, spares, spared, heard: 0, by_node: lease, by_witness: lease }
     }
 
-    /// Its number and that of the other node, far enough from zero to count back.
+    /// The rule numbers of this node and its peer, offset by one cycle to avoid underflow.
     fn numbers(self) -> (u64, Option<u64>) {
         let number = u64::from(self.number) + 4;
         (number, number.checked_add_signed(self.lead.into()).filter(|_| self.lead != UNHEARD))
@@ -97,7 +102,7 @@ impl Node {
         self.spared || from.is_none_or(|Reverse(age)| age < game.lease)
     }
 
-    /// Of two holders that hear each other, the second one gives way.
+    /// Receives the peer's heartbeat. If both nodes hold the group, the second one yields.
     fn hear(&mut self, other: Node, second: bool, game: Game) {
         let lead = (other.number + 4 - self.number) % 4;
         assert!(lead != 2 || game.mistake == Some(Mistake::NoTransit), "two steps apart: {self:?} {other:?}");
@@ -110,11 +115,11 @@ impl Node {
         }
         self.holds &= !(second && other.holds);
         self.by_node = if other.holds { self.by_node } else { self.by_node.min(other.heard) };
-        // What it has heard may have changed its rule, and the core checks the lease after each input.
+        // The heartbeat may have changed the rule, and the core checks the lease after each input.
         self.holds &= self.is_leased(game);
     }
 
-    /// To the next rule, whether the witness works or not.
+    /// Steps to the next rule, assuming whichever witness health allows a step.
     fn step(self, game: Game) -> Option<Node> {
         let (number, theirs) = self.numbers();
         let may_step = self.confirmed || game.mistake == Some(Mistake::Unconfirmed);
@@ -135,18 +140,20 @@ impl Node {
         if other.holds && !excused { Err(Doubled) } else { Ok(Node { holds: true, ..self }) }
     }
 
-    /// What a node can do without the witness. True: it has crashed, and only its rule is on its disk.
+    /// The transitions that do not involve the witness. The flag means that the node restarted and kept only its
+    /// persisted state.
     fn alone(nodes: [Node; 2], me: usize, game: Game) -> impl Iterator<Item = ([Node; 2], bool)> {
         let (node, other) = (nodes[me], nodes[1 - me]);
         let crashed = Node::started(node.number, node.spares, game);
-        // It shuts down cleanly, the other node hears its promise, and it is started again.
+        // The node shuts down cleanly, gives up its vote to the peer, and starts again.
         let left = [Node { spares: true, ..crashed }, Node { spared: true, heard: 1, ..other }];
         let both_majority = [node, other].iter().all(|node| node.rule() == Rule::Majority);
         let left = (game.promises && both_majority && !node.holds && !other.spares && other.heard == 0)
             .then_some((left, true));
         let given = [Node { holds: false, ..node }, Node { holds: true, by_node: 0, ..other }];
         let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
-        // It has abandoned a step whose write came late, and crashes before the previous number is back on its disk.
+        // The node abandons a rule change that was persisted too late, and crashes before it has restored the previous
+        // number.
         let abandoned = Node { by_node: 0, ..node }.step(game).filter(|next| Rule::of(next.number.into()).is_middle());
         let abandoned = abandoned.map(|next| ([Node { number: next.number, ..crashed }, other], true));
         let stepped = node.step(game).map(|node| ([node, other], false));
@@ -157,7 +164,7 @@ impl Node {
     }
 }
 
-/// Every state that can be reached. `steps` adds those that follow from one.
+/// Returns every reachable state. `steps` appends the successors of a state.
 fn explore<S: Ord + Copy>(
     start: S,
     steps: impl Fn(S, &mut Vec<S>) -> Result<(), Doubled>,
@@ -172,7 +179,7 @@ fn explore<S: Ord + Copy>(
     Ok(seen)
 }
 
-/// A rule that never takes anything would be safe too.
+/// Whether a failover has happened. Tests check this because a rule that never fails over would be trivially safe.
 fn was_taken([_, node]: [Node; 2], game: Game) -> bool {
     node.holds && node.rule() == Rule::Majority && node.heard == game.patience && node.by_witness == 0
 }

@@ -1,5 +1,6 @@
-//! A node asks the third voice to count a silent one out, and takes nothing before it has.
-//! Not here: how a voice decides (ballot.rs, row.rs), all other grounds (group/safety.rs).
+//! Asks the third voter to exclude an unreachable node, and blocks the failover until it has.
+//!
+//! See ballot.rs and row.rs for the vote, and group/safety.rs for the other conditions of a failover.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -16,7 +17,7 @@ impl Cluster {
         Seat::of(node, &self.settings.nodes)
     }
 
-    /// Since when only a vote says that this peer holds nothing.
+    /// Since when the peer has been absent, so that only a vote can establish that it holds no group.
     pub(crate) fn gone_since(&self, peer: &Peer) -> Option<Moment> {
         match peer.presence {
             Presence::Dead(Silent { verdict, .. }) => Some(verdict),
@@ -43,12 +44,12 @@ impl Cluster {
         if self.isolated_since(peer).is_some() || self.clock.due(peer.heard.silence.reaches(self.deadtime())) {
             return Some(Cause::Silence);
         }
-        // One that missed this node when it was heard last may have a lease from the third voice since.
+        // A peer that had already lost contact with this node may have renewed its lease with the third voter since.
         let unaware = self.word_of(peer).is_some_and(|word| !word.misses(self.seat(&self.settings.me)));
         (unaware && (peer.is_down() || peer.is_dead_by(Verdict::Early))).then_some(Cause::Sign)
     }
 
-    /// Does the third voice count that peer out, in answer to something that was said since it is gone?
+    /// Whether the third voter excludes the peer, in reply to a recent request sent after the peer was lost.
     pub(crate) fn is_seconded(&self, peer: &Peer) -> bool {
         let (Some(since), out) = (self.gone_since(peer), Some(self.seat(&peer.name))) else { return false };
         let lately = since.max(self.clock.now - self.settings.timing.lease());
@@ -66,7 +67,8 @@ impl Cluster {
         self.peers.values().find(|third| third.name != beside.name && third.is_alive())
     }
 
-    /// May this node act on the silence of that peer? Gives the voice that agrees, if one had to.
+    /// Checks that the quorum allows a failover from the peer. Returns the name of the consenting voter, if a vote was
+    /// needed.
     pub(crate) fn vote_on(&self, peer: &Peer) -> Result<Option<String>, Doubt> {
         let (rule, silent) = (self.rule(), peer.name.clone());
         let Some(third) = self.third_voice().filter(|_| rule != Rule::Pair && !self.voices.vouched) else {
@@ -81,10 +83,11 @@ impl Cluster {
             return Ok(Some(voice));
         }
         let unreached = self.is_witness_lost() || *third == ThirdVoice::Node && node.is_none();
-        // A voice may have heard it a little later than this node did, and then waits as much longer.
+        // The third voter may have received the peer's last heartbeat later than this node, so its timeout may end
+        // later too.
         let asked = peer.heard.silence.reaches(self.deadtime()).max(self.gone_since(peer).unwrap_or_default());
         let asked = self.isolated_since(peer).unwrap_or(asked);
-        // A witness that was reached late has to be watched for a deadtime, and its refusal shows nothing before that.
+        // A refusal means nothing until the witness has been reachable for a deadtime.
         let watched = match third {
             ThirdVoice::Node => Some(asked),
             _ => self.voices.contact.steady_since.map(|since| asked.max(since + self.deadtime())),
@@ -100,7 +103,8 @@ impl Cluster {
         })
     }
 
-    /// Is a vote against that silent peer needed, and out of reach until a node or the witness returns, or a person decides?
+    /// Whether a failover needs a vote that is unavailable until a node or the witness returns, or an operator
+    /// overrides the quorum.
     pub(crate) fn lacks_vote_against(&self, peer: &Peer) -> bool {
         matches!(self.vote_on(peer), Err(Doubt::NoVoice { .. } | Doubt::LeftAlone { .. } | Doubt::BetweenRules { .. }))
     }
@@ -110,7 +114,7 @@ impl Cluster {
         self.settings.is_pair() && self.lease_from().is_some() && self.voices.contact.answered.is_none()
     }
 
-    /// Why no vote is to be had, if waiting a moment does not end that.
+    /// The reason why the quorum refuses a failover, unless it is transient.
     pub(crate) fn vote_refused(&self) -> Option<Doubt> {
         let gone = self.peers.values().filter(|peer| self.gone_since(peer).is_some());
         gone.filter_map(|peer| self.vote_on(peer).err())
@@ -121,7 +125,8 @@ impl Cluster {
         self.word_of(third).is_some_and(|word| word.misses(self.seat(&silent.name)))
     }
 
-    /// Of three nodes this one misses one that the third hears. It would get no vote, so free groups are for that third.
+    /// Whether this node has lost a peer that the third node still reaches. It would get no vote, so it leaves
+    /// unassigned groups to the third node.
     pub(crate) fn is_half_deaf(&self) -> bool {
         let speaks = |third: &&Peer| self.word_of(third).is_some();
         let heard =

@@ -1,5 +1,4 @@
 //! The quorum for `systole status`: its voters, and the evidence that it works.
-//! Not here: its printing.
 
 use super::Disk;
 use crate::cluster::Cluster;
@@ -70,8 +69,11 @@ impl Cluster {
         let of_peer = |peer: &Peer| Some(format!("on node {}, {}", peer.name, self.trouble_of(peer, third)?));
         let no_grant =
             self.voices.contact.extended.is_some_and(|answer| answer.disk_failed) && self.replicas().next().is_some();
-        let no_grant =
-            || no_grant.then(|| "its state directory is full or read-only, so it gives no write grant".to_owned());
+        let no_grant = || {
+            no_grant.then(|| {
+                "the witness cannot save write grants, because its state directory is full or read-only".to_owned()
+            })
+        };
         let unwritten = || self.is_write_overdue().then(|| not_persisted(&self.settings.me));
         self.witness_trouble().or_else(|| self.peers.values().find_map(of_peer)).or_else(no_grant).or_else(unwritten)
     }
@@ -82,31 +84,36 @@ impl Cluster {
         let lacks_it = |peer: &Peer| peer.is_alive() && self.word_of(peer).is_some_and(|word| !word.reaches);
         let can_challenge = self.partner().is_some_and(Peer::is_alive);
         Some(match self.rule() {
-            _ if self.voices.vouched && !self.voices.spared => "`takeover --now` has overridden it".to_owned(),
+            _ if self.voices.vouched && !self.voices.spared => {
+                "the quorum was overridden with `takeover --now`".to_owned()
+            }
             _ if !of_nodes && self.voices.contact.answered.is_none() => "it has not answered yet".to_owned(),
             _ if let Some(newcomer) = newcomer => {
-                format!("{} has never been heard, so the two other nodes act as a pair", newcomer.name)
+                format!("{} has never joined the cluster, so the other two nodes act as a pair", newcomer.name)
             }
-            Rule::Majority if of_nodes && self.lacks_quorum() => "this node hears neither of the other two".to_owned(),
+            Rule::Majority if of_nodes && self.lacks_quorum() => {
+                "this node cannot reach either of the other two nodes".to_owned()
+            }
             _ if let Some(node) = self.node_behind() => not_persisted(node),
             Rule::Pair if of_nodes => {
-                "all three nodes must hear each other once; until then no failover is possible".to_owned()
+                "failover is not possible until all three nodes have been in contact once".to_owned()
             }
             Rule::Pair if let Some(peer) = self.partner().filter(|peer| self.reaches_witness() && lacks_it(peer)) => {
                 format!(
-                    "it works here, but not yet for {0}; if that lasts, run on {0}: systole witness test",
+                    "this node can use the witness, but {0} cannot yet; if this persists, run on {0}: systole \
+                     witness test",
                     peer.name
                 )
             }
-            Rule::Pair => "it must work for both nodes for one deadtime first".to_owned(),
+            Rule::Pair => "both nodes must first reach the witness for one full deadtime".to_owned(),
             Rule::Rising | Rule::Falling => {
-                "the nodes are changing the quorum rule, and no failover is possible until they are done".to_owned()
+                "the nodes are switching quorum on or off; failover is not possible until they finish".to_owned()
             }
             Rule::Majority if self.is_about_to_step() => {
-                "the nodes are changing the quorum rule, after it did not work for one of them".to_owned()
+                "the nodes are switching quorum off, because one of them lost the witness".to_owned()
             }
             Rule::Majority if self.voices.row.rolled_back.is_some() => {
-                "it has lost writes, and is being repaired".to_owned()
+                "the witness store has lost writes and is being repaired".to_owned()
             }
             Rule::Majority if can_challenge && !self.is_store_verified() => {
                 "the nodes have not yet verified that they use the same store".to_owned()
@@ -123,14 +130,15 @@ impl Cluster {
         })
     }
 
-    /// The node that has yet to persist its next step, while this one is on a middle step and follows the rule of its living peer.
+    /// The node that has yet to persist its next rule number, while this node is in transition and follows its peer's
+    /// rule.
     fn node_behind(&self) -> Option<&NodeName> {
         let number = self.voices.agreed.number;
         let peer = self.partner().filter(|peer| peer.is_alive() && Rule::of(number) != self.rule())?;
         Some(if self.voices.peer_number < Some(number) { &peer.name } else { &self.settings.me })
     }
 
-    /// The limit of a working quorum: it has no vote to spare, or cannot be verified in full.
+    /// A caveat about a working quorum: it has no vote to spare, or cannot be fully verified.
     fn quorum_caveat(&self) -> Option<String> {
         if !self.settings.is_pair() && self.peers.values().any(Peer::is_alive) {
             let absent = self.peers.values().find(|peer| !peer.is_alive() && self.who_still_hears(peer).is_none())?;
@@ -139,14 +147,17 @@ impl Cluster {
         let peer =
             self.partner().filter(|peer| peer.is_alive() && self.has_folder() && !self.is_extended_peer(peer))?;
         Some(format!(
-            "it is not verified that both nodes use the same store, because {} runs an earlier version",
+            "cannot verify that both nodes use the same witness store, because {} runs an earlier version",
             peer.name
         ))
     }
 
-    /// The witness or node that hears that peer, while this node does not.
+    /// The name of the witness or node that is still in contact with a peer that this node has lost.
     pub(crate) fn who_still_hears(&self, peer: &Peer) -> Option<String> {
-        let third = self.third_voice().filter(|_| matches!(peer.presence, Presence::Dead(_)))?;
+        if !matches!(peer.presence, Presence::Dead(_)) {
+            return None;
+        }
+        let third = self.third_voice()?;
         let (contact, moved) = (&self.voices.contact, self.voices.row.moved);
         let is_seen = match third {
             ThirdVoice::Node => {
@@ -154,11 +165,11 @@ impl Cluster {
                     |other: &&Peer| other.is_alive() && self.word_of(other).is_some() && !self.misses_too(other, peer);
                 return self.peers.values().find(hears).map(|other| other.name.to_string());
             }
-            // A store that was emptied or restored shows other numbers too.
+            // In a store that was emptied or restored, changed entries do not show that the peer is alive.
             _ if !self.is_agreed_folder() || self.voices.row.rolled_back.is_some() => return None,
             _ if self.is_witness_lost() || self.is_seconded(peer) => false,
             ThirdVoice::Machine(_) => contact.extended.is_some_and(|answer| answer.missed),
-            // Only the peer creates the numbers that this node finds.
+            // A new entry that this node did not create shows that the peer is alive.
             ThirdVoice::Folder { .. } => {
                 let since_partition =
                     Some(moved) > peer.heard.last.max(contact.steady_since) && peer.heard.last.is_some();
@@ -171,34 +182,38 @@ impl Cluster {
     }
 
     fn witness_trouble(&self) -> Option<String> {
-        let other = || "it is not the folder that both nodes saw: it was emptied, or is not mounted".to_owned();
-        let unheard = |peer: &Peer| format!("it does not hear {}: do both nodes reach the same machine?", peer.name);
+        let other = || "the witness directory has been emptied or replaced, or is not mounted".to_owned();
+        let unheard = |peer: &Peer| {
+            format!("the witness receives no heartbeats from {}: check that both nodes use the same witness", peer.name)
+        };
         let trouble = self.voices.contact.trouble.clone().or_else(|| (!self.is_agreed_folder()).then(other));
         let trouble =
             trouble.or_else(|| self.voices.challenges.failure()).or_else(|| self.unheard_by_witness().map(unheard));
         trouble.or_else(|| self.is_witness_lost().then(|| "it does not answer".to_owned()))
     }
 
-    /// Why the third voice cannot count because of a living peer.
+    /// Explains why a live peer prevents the quorum from working.
     fn trouble_of(&self, peer: &Peer, third: &ThirdVoice) -> Option<String> {
         if self.knows_no_rule(peer) {
             return Some(
-                "its ha.cf names another third voice or other times, or it runs an earlier version".to_owned(),
+                "ha.cf has different witness, node or timing settings, or Systole is an earlier version".to_owned(),
             );
         }
-        let word = self.word_of(peer).filter(|_| peer.is_alive())?;
-        if word.folder.zip(self.voices.row.newest).is_some_and(|(theirs, ours)| theirs.mark != ours.mark) {
-            return Some(format!("it finds another folder than this node as {third}"));
+        if !peer.is_alive() {
+            return None;
         }
-        // It gets as long as this node needed to trust the witness, and the time to say so.
+        let word = self.word_of(peer)?;
+        if word.folder.zip(self.voices.row.newest).is_some_and(|(theirs, ours)| theirs.mark != ours.mark) {
+            return Some(format!("{third} points to a different directory than on this node"));
+        }
+        // Give the peer as long as this node needed to trust the witness, plus the time to announce it.
         let since = self.voices.contact.steady_since.max(peer.alive_since())?;
         let overdue = self.reaches_witness() && self.clock.now.since(since) > self.deadtime() * 2 + self.patience();
-        (overdue && !word.reaches).then(|| format!("it does not reach {third}, or cannot write its state directory"))
+        (overdue && !word.reaches)
+            .then(|| format!("{third} is unreachable, or the node's state directory is not writable"))
     }
 }
 
 fn not_persisted(node: &NodeName) -> String {
-    format!(
-        "{node} has not persisted a change of the quorum rule: check that its state directory is writable and not full"
-    )
+    format!("{node} cannot save its quorum state: check that its state directory is writable and not full")
 }

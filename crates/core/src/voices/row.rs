@@ -1,5 +1,7 @@
-//! A folder as a voice: a row of numbers, each of which is given away once. Here is what a node knows of that row, and which
-//! number it may create. Not here: when it wants one (folder.rs), reaching the folder (hands).
+//! A node's view of the witness store, which votes through consecutively numbered entries.
+//!
+//! Each entry can be created only once, and the node that creates it gets a lease. See folder.rs for when requests are
+//! made.
 
 use crate::question::{Creation, Made};
 use crate::time::Moment;
@@ -10,19 +12,22 @@ use std::time::Duration;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Row {
     pub(super) newest: Option<Newest>,
-    /// When this node last found a number that it had neither created nor been told of. A lease may count from then.
+    /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
+    /// have started as late as this.
     pub(super) moved: Moment,
-    /// The newest number counts this node out.
+    /// Whether the latest entry excludes this node.
     pub(super) barred: bool,
-    /// A number of this node counted the other one out, and none came between since.
+    /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
     pub(super) won: bool,
-    /// The question under way, and when the last one was put.
+    /// The request in progress. `asked_at` is when the latest request was sent.
     pub(super) asked: Option<Purpose>,
     pub(super) asked_at: Option<Moment>,
-    /// The newest number that was known when that question was put. The answer cannot be lower, unless the store has lost writes.
+    /// The highest entry number known when the request was sent. A lower number in the response means that the store
+    /// has lost writes.
     #[serde(default)]
     pub(super) floor: u64,
-    /// The lower number that the store has shown instead. `newest` stays, so that both nodes go on competing for the same name.
+    /// The entry number that the store was rolled back to. `newest` is kept, so that both nodes still compete for the
+    /// same next entry.
     #[serde(default)]
     pub(super) rolled_back: Option<u64>,
 }
@@ -30,21 +35,21 @@ pub(super) struct Row {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Purpose {
     Look,
-    /// A holder renews its lease.
+    /// The active node renews its lease.
     Renew,
-    /// A taker counts the other node out.
+    /// A standby excludes its peer, in order to take over.
     Win,
     /// A node closes the gap in a store that was rolled back. That gives it no lease.
     Repair,
 }
 
 impl Row {
-    /// Has no lease of the other node begun within `patience`?
+    /// Whether no lease of the peer can have started within the given time.
     pub(super) fn is_quiet(&self, patience: Duration, now: Moment) -> bool {
         self.newest.is_some() && now.since(self.moved) >= patience
     }
 
-    /// The number to create for that purpose. `taken`: this node holds what it took from the other one.
+    /// The entry to create for an operation. `taken` means that this node runs groups that failed over from the peer.
     pub(super) fn next(&self, purpose: Purpose, taken: bool) -> Option<Creation> {
         let number = self.newest?.number.checked_add(1)?;
         match purpose {
@@ -55,7 +60,7 @@ impl Row {
         }
     }
 
-    /// The folder has answered. True if this node has created the number that it asked for.
+    /// Applies the store's response. Returns true if this node created the entry and so has a lease.
     pub(super) fn answered(&mut self, purpose: Purpose, newest: Newest, made: Made, now: Moment) -> bool {
         if self.newest.is_some_and(|known| known.mark == newest.mark) && newest.number < self.floor {
             if self.rolled_back.replace(newest.number) != Some(newest.number) {
@@ -75,12 +80,14 @@ impl Row {
         if before != Some(newest) {
             (self.moved, self.barred, self.won) = (now, true, false);
         }
-        // A number that the other node has told of since bars nobody, whatever stands in it.
+        // Never set `barred` for a known entry: once the peer has announced it in a heartbeat, it no longer excludes
+        // this node.
         self.barred &= made == Made::Against;
         false
     }
 
-    /// A beat of the other node tells its newest number. That was created before the beat, whose silence counts anyway.
+    /// Adopts the entry announced in the peer's heartbeat. `moved` stays: the entry predates the heartbeat, so the
+    /// heartbeat timeout covers its lease.
     pub(super) fn told(&mut self, theirs: Newest) {
         if self.newest.is_some_and(|ours| ours.mark == theirs.mark && ours.number <= theirs.number) {
             self.won &= self.newest == Some(theirs);

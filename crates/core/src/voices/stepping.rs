@@ -1,5 +1,7 @@
-//! From one rule to the next: up when the witness works for both nodes, down when it does not. A number lies on disk before it
-//! is followed or said. Not here: which step may follow (vote.rs).
+//! Changes the quorum rule: towards `Majority` when both nodes can use the witness, and back to `Pair` when they
+//! cannot.
+//!
+//! A rule number is persisted before it is followed or announced. See vote.rs for the allowed steps.
 
 use super::Disk;
 use crate::cluster::Cluster;
@@ -9,14 +11,14 @@ use crate::time::Moment;
 use crate::vote::{Agreed, Rule, ThirdVoice, Vote};
 use std::time::Duration;
 
-/// A witness whose answer is late is asked ten times more before it counts as gone.
+/// How long a late witness is retried (ten attempts) before it counts as unreachable.
 const LOST_AFTER: Duration = Duration::from_secs(1);
-/// After a split the witness gets this long to be reached again, for a folder by a new connection. Otherwise a cable that comes
-/// and goes would find the nodes as a pair.
+/// The time allowed to reconnect to the witness after a partition. Without it, a flapping link would switch the quorum
+/// off.
 const REACHED_AGAIN: Duration = Duration::from_secs(13);
-/// The least time that the disk gets to persist a change of the rule.
+/// The minimum timeout for persisting a rule change.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// No cluster counts so far, and nothing may overflow.
+/// An upper limit that no real cluster reaches. Higher rule numbers are ignored, to rule out overflow.
 const NUMBER_MAX: u64 = 1 << 60;
 
 impl Cluster {
@@ -36,12 +38,13 @@ impl Cluster {
         self.settings.third.as_ref().is_some_and(|third| third.extended)
     }
 
-    /// Do this node and that peer both speak the extensions of [`Vote::extended`]?
+    /// Whether both this node and the peer support [`Vote::extended`].
     pub(super) fn is_extended_peer(&self, peer: &Peer) -> bool {
         self.is_extended() && self.word_of(peer).is_some_and(|word| word.extended)
     }
 
-    /// A new number counts only from a heartbeat that is proven to be fresh. It stays valid while the peer is silent.
+    /// Reads the peer's rule number. A new one is accepted only from a heartbeat proven to be fresh, and stays valid
+    /// while the peer is unreachable.
     pub(super) fn read_peer_number(&mut self) {
         let Some(peer) = self.partner().filter(|peer| peer.life.beat.is_some()) else { return };
         let is_known = |number: &u64| peer.life.proof.given || self.voices.peer_number == Some(*number);
@@ -51,7 +54,7 @@ impl Cluster {
         self.tell_rule(before);
     }
 
-    /// Are both nodes on a middle step, and the peer has not confirmed that it knows?
+    /// Whether both nodes are in the same transition, and the peer has not yet acknowledged our rule number.
     pub(super) fn is_step_unconfirmed(&self) -> bool {
         let (number, announced) = (self.voices.agreed.number, self.voices.announced);
         let confirmed = |peer: &Peer| announced.is_some_and(|sequence| self.has_reached(peer, sequence));
@@ -60,7 +63,7 @@ impl Cluster {
         self.partner().is_some_and(|peer| self.is_extended_peer(peer) && awaits(peer) && !confirmed(peer))
     }
 
-    /// The mark of the witness, while it counts and keeps lines.
+    /// The identity of the witness, if it is part of the quorum and stores write grants.
     pub(crate) fn witness_mark(&self) -> Option<u32> {
         let folder = || self.voices.agreed.folder.filter(|_| self.has_folder() && self.is_agreed_folder());
         self.voices.contact.mark.or_else(folder).filter(|_| self.rule() == Rule::Majority)
@@ -70,24 +73,24 @@ impl Cluster {
         matches!(self.third_voice(), Some(ThirdVoice::Folder { .. }))
     }
 
-    /// The newest word of a peer, if it names the same third voice.
+    /// The peer's latest vote, if the peer has the same quorum configuration.
     pub(crate) fn word_of(&self, peer: &Peer) -> Option<Vote> {
         let third = self.settings.third.as_ref()?.digest;
         peer.life.beat.as_ref()?.vote.filter(|vote| vote.third == third && vote.number < NUMBER_MAX)
     }
 
-    /// A living peer that follows no rule of ours: an earlier version, a Heartbeat, or one with another witness.
+    /// Whether a live peer takes no part in our quorum: it runs an older version or Heartbeat, or has another witness.
     pub(super) fn knows_no_rule(&self, peer: &Peer) -> bool {
         let speaks = peer.is_alive() && peer.life.proof.given && peer.life.beat.is_some();
         peer.is_old() || speaks && self.word_of(peer).is_none()
     }
 
-    /// Nobody is blamed for the time in which this node did not run.
+    /// The end of this node's last stall, or its start time. Timeouts of other voters never start earlier.
     pub(super) fn awake_since(&self) -> Moment {
         self.clock.stalls.woke.map_or(self.life.started, |(at, _)| at)
     }
 
-    /// When a witness machine is asked, because its regular answer is missing.
+    /// When the regular reply of the witness daemon is overdue, and retries begin.
     pub(super) fn witness_late_at(&self) -> Option<Moment> {
         let answered = self.voices.contact.answered.unwrap_or_default().max(self.awake_since());
         matches!(self.third_voice()?, ThirdVoice::Machine(_)).then(|| answered + self.settings.timing.suspicion())
@@ -99,16 +102,19 @@ impl Cluster {
         failed || self.unheard_by_witness().is_some() || overdue.is_some_and(|at| self.clock.due(at))
     }
 
-    /// The peer, if it has been heard here for a deadtime and the witness machine says that it does not hear it.
+    /// The peer, if its heartbeats have reached this node for a deadtime but do not reach the witness daemon.
     pub(super) fn unheard_by_witness(&self) -> Option<&Peer> {
         let (answer, peer, now) = (self.voices.contact.extended?, self.partner()?, self.clock.now);
         let is_steady = now.since(peer.alive_since()?) > self.deadtime() + self.patience()
             && peer.heard.silence.lasting(now) < self.patience();
-        Some(peer).filter(|_| is_steady && answer.misses(self.seat(&peer.name)))
+        (is_steady && answer.misses(self.seat(&peer.name))).then_some(peer)
     }
 
-    /// To rise, the witness must have answered for a deadtime: one that comes and goes would otherwise wear the disk. The disk
-    /// must work too, or the other node would be left on a middle step, where it takes nothing.
+    /// Whether to announce the witness as usable.
+    ///
+    /// To enable the quorum, the witness must have answered for a deadtime, so that a flapping one does not cause
+    /// constant disk writes. The local disk must work too, or the peer would be stuck in a transition, where it cannot
+    /// fail over.
     pub(super) fn reaches_witness(&self) -> bool {
         let steady = |since: Moment| self.clock.due(since + self.deadtime());
         let node = self.third_voice() == Some(&ThirdVoice::Node);
@@ -132,13 +138,15 @@ impl Cluster {
         let apart = self.partner().is_some_and(|peer| peer.presence != Presence::Left && missed(peer));
         let (apart, contact) = (apart || !self.voices.withheld.is_empty(), &mut self.voices.contact);
         contact.apart_at = contact.apart_at.max(apart.then_some(now));
-        contact.steady_since = contact.steady_since.or(Some(now)).filter(|_| answers);
+        contact.steady_since = answers.then_some(contact.steady_since.unwrap_or(now));
         let stranger = self.peers.values().find(|peer| self.knows_no_rule(peer));
-        if let Some(node) = stranger.filter(|_| self.rule() != Rule::Pair).map(|peer| peer.name.clone()) {
-            // That node takes as it always did, so there is nothing to wait for.
+        if let Some(node) = stranger.map(|peer| peer.name.clone())
+            && self.rule() != Rule::Pair
+        {
+            // Go straight to `Pair`: that peer ignores the quorum anyway, so a transition would protect nothing.
             self.voices.agreed.number = self.voices.agreed.number.next_multiple_of(4);
             (self.voices.disk, self.voices.announced) = (Disk::Unknown, None);
-            let why = format!("{node} does not name the same third voice, or runs an earlier version");
+            let why = format!("{node} has different witness settings or runs an earlier version");
             self.tell(Event::Rule { rule: Rule::Pair, why });
         }
         let next = match self.voices.disk {
@@ -149,43 +157,48 @@ impl Cluster {
                 (next != self.voices.agreed).then_some(next)
             }
         };
-        if let Some(agreed) = next.filter(|_| self.life.hands.up) {
+        if let Some(agreed) = next
+            && self.life.hands.up
+        {
             self.voices.disk = Disk::Writing(now);
             self.outbox.push(Output::RememberRule { agreed });
         }
     }
 
-    /// Nothing unless every other node is heard, and answers.
+    /// The next quorum record. `None` unless every peer is alive and acknowledges our heartbeats.
     fn next_agreed(&self) -> Option<Agreed> {
         let answers = |peer: &Peer| peer.is_alive() && peer.life.proof.given && !peer.life.lags && !peer.is_leaving();
         let (mut numbers, mut works, mut folder) = ((u64::MAX, 0), self.reaches_witness(), self.voices.agreed.folder);
         for peer in self.peers.values() {
-            let word = self.word_of(peer).filter(|_| answers(peer))?;
+            if !answers(peer) {
+                return None;
+            }
+            let word = self.word_of(peer)?;
             numbers = (numbers.0.min(word.number), numbers.1.max(word.number));
             let marks = word.folder.zip(self.voices.row.newest).map(|(theirs, ours)| (theirs.mark, ours.mark));
             works &= word.reaches && marks.is_none_or(|(theirs, ours)| theirs == ours);
             folder = marks.filter(|(theirs, ours)| theirs == ours).map(|(mark, _)| mark).or(folder);
         }
-        // On a middle step only another node renews the lease.
+        // Require a fresh lease from a node, because the witness cannot renew it during a transition.
         let leased = self.voices.by_node.is_some_and(|at| self.clock.now.since(at) < self.settings.timing.renewal());
         let number = self.voices.agreed.number;
-        // A node that misses the witness may be cut off from the other node too, and would stay on a middle step alone.
-        // So would one that joins a peer there which has just died.
+        // Enter a transition only at the moment a heartbeat arrives. A node that has lost the witness may have lost its
+        // peer too, or the peer may just have died, and a node cannot finish a transition alone.
         let joins = self.is_extended() && !Rule::of(number).is_middle() && numbers.1 > number;
         let heard = self.rule() != Rule::Majority && !joins
             || self.partner().is_none_or(|peer| peer.heard.last == Some(self.clock.now));
         let may_step = leased && heard && !self.life.is_leaving() && !self.is_step_unconfirmed();
-        let next = Rule::step(number, numbers, works).filter(|_| may_step);
+        let next = if may_step { Rule::step(number, numbers, works) } else { None };
         Some(Agreed { number: next.unwrap_or(number), folder, ..self.voices.agreed })
     }
 
-    /// Hands has it on disk.
+    /// Applies a quorum record once the hands process has persisted it.
     pub(crate) fn rule_written(&mut self, agreed: Agreed) {
         if !matches!(self.voices.disk, Disk::Writing(_)) || agreed.number < self.voices.agreed.number {
             return;
         }
         if self.is_step_abandoned(agreed.number) {
-            // No peer has heard of the new number, so the previous one can be written back.
+            // The new number was never announced, so the previous one can be written back.
             self.voices.agreed = Agreed { number: self.voices.agreed.number, ..agreed };
             self.voices.disk = Disk::Unknown;
             return;
@@ -202,7 +215,8 @@ impl Cluster {
         self.clock.now.since(since.max(self.awake_since())) > self.deadtime().max(WRITTEN_WITHIN)
     }
 
-    /// A node cannot leave a middle step without its peers, so it does not enter one if a peer may have died during the write.
+    /// Whether to abandon a transition because a peer may have died during the write. A node cannot finish a transition
+    /// without its peers.
     fn is_step_abandoned(&self, number: u64) -> bool {
         let enters = Rule::of(number).is_middle() && number == self.voices.agreed.number + 1;
         enters
@@ -213,8 +227,8 @@ impl Cluster {
     fn tell_rule(&mut self, before: Rule) {
         let (rule, Some(voice)) = (self.rule(), self.third_voice()) else { return };
         let why = match rule {
-            Rule::Majority if rule != before => format!("{voice} counts"),
-            Rule::Pair if rule != before => format!("{voice} does not work for every node"),
+            Rule::Majority if rule != before => format!("{voice} has a vote"),
+            Rule::Pair if rule != before => format!("{voice} is not usable by every node"),
             _ => return,
         };
         self.tell(Event::Rule { rule, why });

@@ -1,5 +1,6 @@
-//! A witness machine: it answers each beat of two nodes, and keeps nothing on disk but the lines of their copies.
-//! Not here: how it votes (ballot.rs), sockets and keys (systole, witness).
+//! The logic of the witness daemon, which answers the heartbeats of two nodes and persists only their write grants.
+//!
+//! See ballot.rs for how it votes.
 
 use super::ballot::{Ballot, Voter};
 use crate::beat::{BEAT_WITH_COPIES, BEAT_WITH_VOTE, Beat, Hears};
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The witness of one pair. Times come with the beats, so it needs no more of their files than the names.
+/// The witness of one pair. It needs only the node names, because their heartbeats carry the timing.
 #[derive(Debug, Clone)]
 pub struct Witness {
     me: NodeName,
@@ -23,22 +24,23 @@ pub struct Witness {
     started: Moment,
     nodes: [Watched; 2],
     ballot: Ballot,
-    /// As it lies on disk; nothing until a node speaks of a copy.
+    /// The persisted write grants. `None` until a node announces a replica.
     pub book: Option<Book>,
-    /// The disk would not take a new book.
+    /// Whether persisting the write grants has failed.
     pub disk_failed: bool,
 }
 
 #[derive(Debug, Clone)]
 struct Watched {
     name: NodeName,
-    /// Its newest beat.
+    /// The number, arrival time and vote of the node's latest heartbeat.
     newest: Option<((Generation, Sequence), Moment, Vote)>,
-    /// For how long it said that its addresses stay without a daemon.
+    /// How long the node has announced that it keeps its addresses while its daemon restarts.
     restarts: Duration,
 }
 
 impl Witness {
+    /// Creates a witness that has received no heartbeat and excludes neither node.
     pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> Witness {
         nodes.sort();
         let nodes = nodes.map(|name| Watched { name, newest: None, restarts: Duration::ZERO });
@@ -46,8 +48,8 @@ impl Witness {
         Witness { me, generation, said: Sequence(0), started: now, nodes, ballot, book: None, disk_failed: false }
     }
 
-    /// The book that this message asks for. Once it is on disk it becomes [`Witness::book`], and only then do answers tell of it.
-    /// `drawn` is the mark of a new one.
+    /// The updated write grants, if this message changes them. The caller persists them and then sets
+    /// [`Witness::book`]; only then do replies include them. `drawn` supplies a random identity on first use.
     pub fn next_book(&self, message: &Message, drawn: impl FnOnce() -> u32) -> Option<Book> {
         let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
         let seat = Seat(self.nodes.iter().position(|node| node.name == message.from)? as u8);
@@ -64,8 +66,8 @@ impl Witness {
         Some(Book { mark: book.mark, lines: book.lines.clone().into_iter().chain(granted).collect() })
     }
 
-    /// The answer to an authentic message, if it is a beat with a vote. A copy or a recording changes nothing, and is answered
-    /// all the same: a node that has lost its disk learns from that which life to step past.
+    /// Returns the reply to an authenticated heartbeat with a vote. A duplicate or replay changes nothing but is still
+    /// answered, so that a node that lost its state learns which generation it must exceed.
     pub fn hear(&mut self, now: Moment, message: &Message) -> Option<Message> {
         let Body::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else { return None };
         let (number, word) = (message.generation.zip(message.sequence)?, beat.vote?);
@@ -89,7 +91,8 @@ impl Witness {
         Some(say(&self.me, (self.generation, self.said), None, answer))
     }
 
-    /// Tells a node whether its peer is heard here, and whether that peer has lost contact with it.
+    /// Builds the part of a reply that says whether the witness sees the node's peer, and whether that peer has lost
+    /// the node.
     fn view_of_peer(&self, place: usize, deadtime: Duration, now: Moment) -> Vote {
         let peer = self.voter(1 - place, deadtime, now);
         let is_heard = peer.silence < peer.patience;
@@ -113,18 +116,19 @@ impl Witness {
         }
     }
 
-    /// A beat by which a command tries the way from that node. It is older than any real one, and gives no vote back.
+    /// Builds a heartbeat for testing the connection to the witness. It is older than any real one, and cannot lift an
+    /// exclusion.
     pub fn trial(node: &NodeName, deadtime: Duration) -> Message {
         let vote = Some(Vote { misses: u8::MAX, ..Vote::default() });
         say(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Beat { vote, ..Beat::default() })
     }
 
-    /// The node that it counts out.
+    /// The node that the witness excludes from the quorum.
     pub fn out(&self) -> Option<&NodeName> {
         self.nodes.get(usize::from(self.ballot.out?.0)).map(|node| &node.name)
     }
 
-    /// What it knows of each node.
+    /// The status of each node as the witness sees it.
     pub fn status(&self, now: Moment) -> Vec<Witnessed> {
         let of = |(node, seat): (&Watched, u8)| Witnessed {
             node: node.name.clone(),

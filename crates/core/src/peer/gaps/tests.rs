@@ -1,4 +1,4 @@
-//! The book of one peer's silences.
+//! Tests of the heartbeat gap statistics.
 
 use super::Gaps;
 use crate::Moment;
@@ -18,7 +18,7 @@ fn the_worst_of_both_books_counts_and_what_hands_has_is_not_kept_here() {
     gaps.remember(Observed { worst_ms: 210, for_s: 90_000, pulse_ms: 0 });
     gaps.note(ms(205), 0, ms(2000));
     assert_eq!(gaps.observed(), Observed { worst_ms: 210, for_s: 90_000, pulse_ms: 0 });
-    // Seven days later hands has forgotten the worst one.
+    // Seven days later, the longest gap has expired from the persisted statistics.
     gaps.remember(Observed { worst_ms: 200, for_s: 90_000, pulse_ms: 0 });
     assert_eq!(gaps.observed().worst_ms, 205, "not reported yet");
 }
@@ -45,7 +45,7 @@ fn loss_is_learnt_and_forgotten_again() {
     for _ in 0..20_000 {
         gaps.note(ms(200), 1, ms(2000));
     }
-    assert!((0.6..0.9).contains(&gaps.loss()), "half of them, and half as much again: {}", gaps.loss());
+    assert!((0.6..0.9).contains(&gaps.loss()), "expected 1.5 times a loss of 50%: {}", gaps.loss());
     for _ in 0..100_000 {
         gaps.note(ms(200), 0, ms(2000));
     }

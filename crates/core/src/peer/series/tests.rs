@@ -1,4 +1,4 @@
-//! Numbers that come in order, inverted, twice, late and never.
+//! Tests of the receive window with ordered, reordered, duplicate, late and lost messages.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::{Place, Requests, Series};

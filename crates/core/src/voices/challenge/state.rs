@@ -1,5 +1,4 @@
-//! What a node knows of the challenges in both directions.
-//! Not here: when one is due (challenge.rs).
+//! The state of the witness store challenges in both directions.
 
 use crate::question::{ChallengeStep, StoreFault};
 use crate::time::Moment;
@@ -11,14 +10,14 @@ const PASSES: u8 = 3;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::voices) struct Challenges {
-    /// The request under way, and its start.
+    /// The request in progress, and when it was sent.
     pub(in crate::voices) asked: Option<(ChallengeStep, Moment)>,
     /// The newest challenge of this node, and whether its result is still open.
     pub(in crate::voices) posted: Option<(Challenge, bool)>,
     pub(in crate::voices) posted_at: Option<Moment>,
     /// The result for the newest challenge of the peer.
     pub(in crate::voices) response: Option<Response>,
-    /// A verification that got no result is repeated after a pause from this moment.
+    /// When a verification last ended without a result. The retry delay counts from here.
     pub(in crate::voices) unverified_at: Option<Moment>,
     /// When a challenge of this node, and one of the peer, has last passed.
     pub(in crate::voices) own_passed: Option<Moment>,
@@ -30,12 +29,12 @@ pub(in crate::voices) struct Challenges {
 }
 
 impl Challenges {
-    /// The store has lost its content, so earlier results say nothing about it.
+    /// Discards earlier results, after the store has lost its content.
     pub(in crate::voices) fn void(&mut self) {
         (self.posted, self.posted_at, self.own_passed) = (None, None, None);
     }
 
-    /// Why the store cannot be a witness, for people.
+    /// Explains to the operator why the store cannot act as a witness.
     pub(in crate::voices) fn failure(&self) -> Option<String> {
         self.error.clone().or_else(|| self.fault.map(|(fault, _)| fault.to_string()))
     }

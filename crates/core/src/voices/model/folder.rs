@@ -1,4 +1,4 @@
-//! A folder as the witness. It has no clock, and remembers nothing but numbers.
+//! The quorum model with a witness store, which has no clock and holds only numbered entries.
 
 use super::{Doubled, Game, Mistake, Node, RIGHT, WITH_PROMISES, explore, mistaken, was_taken};
 use crate::question::Made;
@@ -8,7 +8,7 @@ use crate::vote::{Newest, Rule};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Numbers and times are counted back from these, so that the states are finite.
+/// Entry numbers and times are relative to these constants, to keep the state space finite.
 const NEWEST: u64 = 10;
 const NOW: Moment = Moment(100_000_000_000);
 
@@ -18,7 +18,7 @@ struct State {
     views: [View; 2],
 }
 
-/// A `Row`: how far it is behind the newest number, and how long ago it found another one.
+/// A compact `Row`: how many entries a node is behind, and how many ticks ago it last found a new one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct View {
     behind: u8,
@@ -58,7 +58,8 @@ impl State {
         next
     }
 
-    /// A node asks, and gets the answer unless it is `lost`. True if it believes that the new number is its own.
+    /// Makes a store request whose response may be `lost`. The flag says whether the node believes that it created the
+    /// entry.
     fn ask(mut self, me: usize, purpose: Purpose, lost: bool) -> (State, bool) {
         let mut row = self.views[me].row();
         let created = row.next(purpose, false).is_some_and(|creation| creation.number > NEWEST);

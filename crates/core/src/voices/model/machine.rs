@@ -1,4 +1,4 @@
-//! A machine as the witness.
+//! The quorum model with a witness daemon.
 
 use super::{Doubled, Game, Mistake, Node, RIGHT, WITH_PROMISES, explore, mistaken, was_taken};
 use crate::voices::ballot::{Ballot, Voter};
@@ -9,10 +9,10 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct State {
     nodes: [Node; 2],
-    /// The newest answer to that node counts the other one out.
+    /// For each node, whether the witness's latest reply excludes its peer.
     seconded: [bool; 2],
     ballot: Ballot,
-    /// The age of what the witness heard of each.
+    /// For each node, the ticks since the witness received its last heartbeat.
     heard: [u8; 2],
 }
 
@@ -21,7 +21,7 @@ fn seat(node: usize) -> Seat {
 }
 
 impl State {
-    /// The witness hears the word of a node that has not heard the other one for `silent`.
+    /// Delivers to the witness the vote of a node that has had no heartbeat from its peer for `silent` ticks.
     fn witness_hears(&mut self, me: usize, silent: u8, moves: bool, game: Game) {
         self.heard[me] = 0;
         let misses = if silent >= game.patience { seat(1 - me).bit() } else { 0 };
@@ -36,7 +36,8 @@ impl State {
         self.ballot.weigh(voter(me, Some(Vote { misses, motion, ..Vote::default() })), voter(1 - me, None));
     }
 
-    /// `passes` has a bit for each of the six ways. All speak as at the start of the tick.
+    /// Advances one tick. `passes` has a delivery bit for each of the six directions; messages carry the state from the
+    /// start of the tick.
     fn tick(self, passes: u8, game: Game) -> State {
         let heard = self.heard.map(|age| (age + 1).min(game.patience));
         let before = State { nodes: self.nodes.map(|node| node.older(game)), heard, ..self };
