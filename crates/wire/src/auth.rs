@@ -1,5 +1,6 @@
-//! The three digests of Heartbeat: crc, HMAC-MD5, HMAC-SHA1, as they are printed; and what is derived from a sealed key.
-//! Not here: which key to use (keys.rs), which bytes are covered (netstring.rs, text.rs).
+//! Heartbeat's three digests (CRC, HMAC-MD5, HMAC-SHA1) in their text form, and key derivation for encrypted frames.
+//!
+//! See keys.rs for key selection, and netstring.rs and text.rs for which bytes are signed.
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
@@ -13,26 +14,26 @@ use zeroize::{Zeroize, Zeroizing};
 const BLOCK: usize = 64;
 /// Longest digest text: SHA-1.
 const DIGEST_MAX: usize = 40;
-/// The two uses of a sealed key begin differently, so no digest that is shown is a derived key.
+/// Domain separation for the two uses of a `sealed` key, so that a published digest is never an encryption key.
 const FOR_SEAL: &[u8] = b"systole seal 1 ";
 const FOR_DIGEST: &[u8] = b"systole digest ";
 
-/// A method of authkeys.
+/// An authentication method in authkeys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Method {
-    /// Finds damage, keeps nobody out. Has no key.
+    /// A checksum without a key. It detects corruption but does not authenticate the sender.
     Crc,
     /// HMAC-MD5.
     Md5,
     /// HMAC-SHA1.
     Sha1,
-    /// ChaCha20-Poly1305: frames are encrypted too. Heartbeat does not know it.
+    /// ChaCha20-Poly1305, which also encrypts. Heartbeat does not support it.
     Sealed,
 }
 
 impl Method {
-    /// The word in authkeys.
+    /// The method's name in authkeys.
     pub fn as_str(self) -> &'static str {
         match self {
             Method::Crc => "crc",
@@ -43,20 +44,20 @@ impl Method {
     }
 }
 
-/// A key with its first two blocks hashed already, which is half of the work for a short frame. Wiped when dropped (the
-/// `zeroize` features of the hashes see to it), and never shown.
+/// A key with its HMAC padding blocks already hashed, which halves the work for a short frame. It is never printed, and
+/// the `zeroize` features of the hash crates wipe it on drop.
 #[derive(Clone)]
 pub(crate) enum Secret {
     /// Crc has no key.
     None,
     Md5(Hmac<Md5>),
     Sha1(Hmac<Sha1>),
-    /// The key of authkeys seals nothing itself; keys are derived from it.
+    /// The master key, from which the encryption keys are derived.
     Sealed(Hmac<Sha256>),
 }
 
 impl Secret {
-    /// Prepares the bytes of authkeys for `method`, and wipes them.
+    /// Prepares a key from authkeys for `method`, and wipes the input.
     pub(crate) fn new(method: Method, mut key: Vec<u8>) -> Secret {
         let mut block = [0; BLOCK];
         let fill =
@@ -79,7 +80,7 @@ impl Secret {
         secret
     }
 
-    /// The key that seals the frames of one origin. Nothing unless this is a sealed key.
+    /// Derives the encryption key for one sender and session. `None` unless this is a `sealed` key.
     pub(crate) fn derive(&self, origin: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let Secret::Sealed(mac) = self else { return None };
         Some(Zeroizing::new(mac.clone().chain_update(FOR_SEAL).chain_update(origin).finalize().into_bytes().into()))
@@ -108,7 +109,7 @@ impl DigestText {
         DigestText { text, len: digest.len().saturating_mul(2).min(DIGEST_MAX) }
     }
 
-    /// As C prints `%x`: no padding.
+    /// Formats a number like C's `%x`, without padding.
     fn of_number(number: u32) -> Self {
         let mut text = [0; DIGEST_MAX];
         let zeros = number.leading_zeros().checked_div(4).unwrap_or(0).min(7);
@@ -128,7 +129,7 @@ impl DigestText {
         self.text.get(..self.len).unwrap_or_default()
     }
 
-    /// Compares with a digest from the wire, in a time that does not depend on where they differ.
+    /// Compares with a received digest in constant time.
     pub(crate) fn matches(&self, given: &[u8]) -> bool {
         self.as_bytes().ct_eq(given).into()
     }
@@ -138,13 +139,13 @@ fn hex_digit(nibble: u8) -> u8 {
     if nibble < 10 { b'0'.wrapping_add(nibble) } else { b'a'.wrapping_add(nibble.wrapping_sub(10)) }
 }
 
-/// The digest of `data` as the wire shows it, by the method for which the secret was made.
+/// Computes the digest of `data` with the secret's method.
 pub(crate) fn digest(secret: &Secret, data: &[u8]) -> DigestText {
     match secret {
         Secret::None => DigestText::of_number(crc(data)),
         Secret::Md5(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
         Secret::Sha1(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
-        // No node accepts it. It fills the echo requests to ping nodes, and gives a key its mark.
+        // Never accepted as a signature. Used only in echo requests to ping nodes and for key fingerprints.
         Secret::Sealed(mac) => {
             DigestText::of_bytes(&mac.clone().chain_update(FOR_DIGEST).chain_update(data).finalize().into_bytes())
         }
@@ -157,7 +158,7 @@ fn crc(data: &[u8]) -> u32 {
     let mut value: u32 = 0;
     for byte in data {
         let [top, ..] = value.to_be_bytes();
-        #[allow(clippy::indexing_slicing, reason = "a byte cannot leave a table of 256")]
+        #[allow(clippy::indexing_slicing, reason = "a u8 is always a valid index into 256 entries")]
         let entry = CRC_TABLE[usize::from(top ^ byte)];
         value = (value << 8) ^ entry;
     }

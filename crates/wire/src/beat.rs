@@ -1,14 +1,28 @@
-//! How a Systole node's part of the beat is spelled: the text field `sy` of `status`.
-//! Not here: what claims mean (systole-core), the field's place in the frame (message).
+//! Encodes Systole's part of a heartbeat: the text field `sy` of a `status` message.
 //!
-//! `VERSION d=DIGEST [s=STALLED] [l=1] [p=PINGS] [b=WITHIN] [w=NODE/FOR]... [o=MISSES[/ID+|/ID-]...] [m=NUMBER/LEFT/ECHO/WHY[/GROUP]...] [v=VOTE] [c=COPY]... [h=NODE/GEN/SEQ]...
-//! [g=ID/STATE/EPOCH/FITNESS[/TO]]...`, words separated by one blank; VERSION decimal, all other numbers lower-case hex without padding, digest and group of eight
-//! digits. WHY is free text, in which everything but ASCII letters, digits, `.`, `-` and `_` is spelled `%` and two digits a byte. Short, because a serial line at 19200
-//! baud carries it in every beat. Version 2 adds `p`, how many ping nodes answer; version 3 adds `b`, the milliseconds within which the sender is back, and `w`, how
-//! long it waits for that node; version 4 adds `o`, which neighbours answer it, and whether it misses the other node there, and `m`, the maintenance that it goes by;
-//! version 5 adds `v` (beat/vote.rs), version 6 `c` (beat/copy.rs), version 7 more parts of `v`.
-//! The lowest version that has words for all is said, which earlier programs understand. A higher version may add words and parts, which are skipped here; within the
-//! versions known here anything unexpected refuses the frame.
+//! The field is a decimal version followed by space-separated items. It is compact because a serial link at 19200 baud
+//! carries it in every heartbeat.
+//!
+//! | item | since version | content |
+//! | --- | --- | --- |
+//! | `d=DIGEST` | 1 | configuration digest; the only required item |
+//! | `s=STALLED` | 1 | length of a stall, in milliseconds |
+//! | `l=1` | 1 | the sender is shutting down |
+//! | `p=PINGS` | 2 | number of reachable ping nodes |
+//! | `b=WITHIN` | 3 | milliseconds within which the sender will have restarted |
+//! | `w=NODE/FOR` | 3 | how long the sender waits for a restarting node; repeatable |
+//! | `o=MISSES[/ID+][/ID-]...` | 4 | whether the peer's heartbeats are missing, and which neighbours answer |
+//! | `m=NUMBER/LEFT/ECHO/WHY[/GROUP]...` | 4 | maintenance |
+//! | `v=VOTE` | 5, extended in 7 | quorum vote (beat/vote.rs) |
+//! | `c=COPY` | 6 | write grant (beat/copy.rs); repeatable |
+//! | `h=NODE/GEN/SEQ` | 1 | acknowledgement; repeatable |
+//! | `g=ID/STATE/EPOCH/FITNESS[/TO]` | 1 | claim on a group; repeatable |
+//!
+//! Numbers are unpadded lower-case hex, except that digests and group IDs have eight digits. WHY is text in which every
+//! byte except ASCII letters, digits, `.`, `-` and `_` is percent-encoded.
+//!
+//! A sender uses the lowest version that can express its heartbeat, so that older releases understand it. Unknown items
+//! and parts are skipped in a newer version, and make the frame invalid in a known one.
 
 mod copy;
 pub(crate) mod replica;
@@ -23,11 +37,11 @@ use systole_core::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, Hears, NodeName, Outlook, Pause, Seen, Sequence, Waits,
 };
 
-/// Most `h=` words.
+/// The maximum number of `h=` items.
 pub const HEARS_MAX: usize = 32;
-/// Most neighbours in `o=`.
+/// The maximum number of neighbours in `o=`.
 pub const SEEN_MAX: usize = 32;
-/// Most `g=` words.
+/// The maximum number of `g=` items.
 pub const CLAIMS_MAX: usize = 1024;
 
 const STATES: [(ClaimState, &str); 6] = [
@@ -41,7 +55,7 @@ const STATES: [(ClaimState, &str); 6] = [
 const FITNESSES: [(Fitness, &str); 4] =
     [(Fitness::Fit, "f"), (Fitness::NoCarrier, "c"), (Fitness::Failed, "x"), (Fitness::Unable, "u")];
 
-/// The text of a beat. The caller has checked that it keeps [`HEARS_MAX`] and [`CLAIMS_MAX`].
+/// Encodes a heartbeat. The caller must have checked [`HEARS_MAX`] and [`CLAIMS_MAX`].
 pub(crate) fn encode(beat: &Beat) -> String {
     let parts = beat.hears.len().saturating_add(beat.claims.len());
     let mut out = String::with_capacity(parts.saturating_mul(32).saturating_add(32));
@@ -130,12 +144,12 @@ fn push_pause(out: &mut String, pause: &Pause) {
     }
 }
 
-/// Stands for itself in free text.
+/// Whether the byte needs no percent-encoding.
 fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_')
 }
 
-/// Lower-case hex without padding. (Formatting takes a tenth of the time of a beat.)
+/// Appends unpadded lower-case hex. Avoids `format!`, which would take a tenth of the time per heartbeat.
 fn push_hex(out: &mut String, number: u64) {
     push_digits(out, number, number.checked_ilog2().unwrap_or(0).checked_div(4).unwrap_or(0).saturating_add(1));
 }
@@ -155,20 +169,20 @@ fn of_letter<T: Copy>(table: &[(T, &'static str)], text: &str) -> Option<T> {
     table.iter().find(|(_, letter)| *letter == text).map(|(value, _)| *value)
 }
 
-/// The beat that a text spells.
+/// Decodes the `sy` field.
 pub(crate) fn decode(text: &str) -> Result<Beat, Reject> {
     parse(text).ok_or(Reject::BadBeat)
 }
 
-/// What stands before the first `mark`, an ASCII character, and what stands behind it. (The searchers of the standard
-/// library are made for long texts: with them these short ones take twice the time.)
+/// Splits at the first occurrence of the ASCII character `mark`. The standard library's searchers take twice as long on
+/// such short strings.
 fn cut(text: &str, mark: u8) -> (&str, Option<&str>) {
     let place = text.as_bytes().iter().position(|byte| *byte == mark);
     let halves = place.and_then(|place| Some((text.get(..place)?, text.get(place.saturating_add(1)..)?)));
     halves.map_or((text, None), |(before, behind)| (before, Some(behind)))
 }
 
-/// Parts between marks, at least one, which may be empty.
+/// An iterator over the parts between separators. It yields at least one, which may be empty.
 struct Parts<'a> {
     rest: Option<&'a str>,
     mark: u8,
@@ -217,8 +231,10 @@ fn parse(text: &str) -> Option<Beat> {
     let nodes = hears.iter().map(|h: &Hears| &h.node);
     let awaited = waits.iter().map(|w: &Waits| &w.node);
     let groups = claims.iter().map(|c: &Claim| &c.group);
-    (all_different(nodes) && all_different(awaited) && all_different(groups)).then_some(())?;
-    all_different(copies.iter().map(|word| word.copy)).then_some(())?;
+    let replicas = copies.iter().map(|word| word.copy);
+    if !(all_different(nodes) && all_different(awaited) && all_different(groups) && all_different(replicas)) {
+        return None;
+    }
     let (stalled_ms, leaving) = (stalled.unwrap_or(0), leaving.unwrap_or(false));
     Some(Beat {
         version,
@@ -283,7 +299,7 @@ fn parse_pause(value: &str, version: u16) -> Option<Pause> {
     all_different(groups.iter()).then_some(Pause { number, left_ms, echo_ms, groups, why })
 }
 
-/// One line for people. Spelled in one way only, so that it comes back byte for byte.
+/// Decodes one line of percent-encoded text. Only the canonical encoding is accepted, so that it round-trips exactly.
 pub(crate) fn free_text(spelled: &str) -> Option<String> {
     free_text_within(spelled, WHY_MAX)
 }
@@ -351,18 +367,18 @@ fn flag(text: &str) -> Option<bool> {
 
 fn decimal(text: &str) -> Option<u16> {
     let clean = text.bytes().all(|b| b.is_ascii_digit()) && !text.starts_with('0');
-    text.parse().ok().filter(|_| clean)
+    if clean { text.parse().ok() } else { None }
 }
 
 /// Exactly eight digits of lower-case hex.
 pub(crate) fn eight_digits(text: &str) -> Option<u32> {
-    digits(text).filter(|_| text.len() == 8).and_then(|number| u32::try_from(number).ok())
+    if text.len() == 8 { u32::try_from(digits(text)?).ok() } else { None }
 }
 
 /// Lower-case hex without padding.
 pub(crate) fn hex(text: &str) -> Option<u64> {
     let padded = text.len() > 1 && text.starts_with('0');
-    digits(text).filter(|_| !padded)
+    if padded { None } else { digits(text) }
 }
 
 fn digits(text: &str) -> Option<u64> {

@@ -1,5 +1,4 @@
-//! One datagram, whichever form it has: new versions of Heartbeat send netstrings, old ones text, and ours may be sealed.
-//! Not here: any of the forms.
+//! Detects the format of a datagram: netstring (recent Heartbeat), text (old Heartbeat) or encrypted (Systole).
 
 use crate::frame::Frame;
 use crate::keys::Keys;
@@ -10,11 +9,11 @@ use crate::text::{self, decode_text};
 use crate::verified::Verified;
 use systole_core::NodeName;
 
-/// Decodes a datagram of any form, by itself. A node reads through its [`Session`](crate::Session).
-/// Text may be followed by one NUL, which old senders append.
+/// Decodes a single datagram of any format. The daemon uses a [`Session`](crate::Session) instead. A text frame may be
+/// followed by one NUL, which old senders append.
 ///
 /// # Errors
-/// [`Reject`], as the decoder of the form says.
+/// Returns the [`Reject`] from the format's decoder.
 pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     if bytes.is_empty() {
         Err(Reject::Empty)
@@ -32,8 +31,8 @@ pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Rej
 /// Both Heartbeat and Systole write the sender's name near the beginning.
 const NAME_WITHIN: usize = 1024;
 
-/// Is that name written on a frame as its sender's? Asked of refused frames only, which say nothing else; anybody can
-/// write it.
+/// Whether the frame claims to come from the named node. This is not authenticated, and is used only to attribute
+/// rejected frames.
 pub fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
     if sealed::is_sealed(bytes) {
         return sealed::bears_name(bytes, name);

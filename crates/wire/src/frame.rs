@@ -1,18 +1,18 @@
-//! A frame: an ordered list of named fields, small enough to be written in either form.
-//! Not here: bytes of a form (netstring.rs, text.rs), what the fields mean (message.rs).
+//! A frame: an ordered list of named fields that fits both the netstring and the text format.
+//!
+//! See netstring.rs and text.rs for the encodings, and message.rs for the meaning of the fields.
 
-/// No frame in either form is longer, in bytes.
+/// The maximum size of an encoded frame, in bytes.
 pub const FRAME_MAX: usize = 64 * 1024;
-/// Most fields in a frame, the inner signature included.
+/// The maximum number of fields in a frame, including the inner signature.
 pub const FIELDS_MAX: usize = 64;
-/// A beat has at most this many fields.
+/// The initial field capacity, which is enough for a heartbeat.
 const FIELDS_USUAL: usize = 16;
-/// Names and values of most beats fit into this many bytes.
+/// The initial buffer capacity, which is enough for most heartbeats.
 const BYTES_USUAL: usize = 512;
 /// Longest field name in bytes.
 pub const NAME_MAX: usize = 32;
-/// What the fields of one frame may weigh in the longer of the two forms. Leaves room for markers and signatures
-/// below the 65,507 bytes that a datagram can carry.
+/// The maximum encoded size of all fields. It leaves room for markers and signatures in a datagram of 65,507 bytes.
 const WEIGHT_MAX: usize = 65_000;
 
 /// Field that carries the inner signature; only the encoders write it.
@@ -23,9 +23,9 @@ pub(crate) const NEWLINE_SUBSTITUTE: u8 = 0x13;
 /// The value of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {
-    /// Type 0. Any bytes but NUL and 0x13, which the two forms cannot both carry.
+    /// Type 0. Any bytes except NUL and 0x13, which not every format can carry.
     Text(&'a [u8]),
-    /// Type 1. Any bytes; in practice an identity of 16.
+    /// Type 1. Any bytes; in practice a 16-byte UUID.
     Binary(&'a [u8]),
 }
 
@@ -44,19 +44,19 @@ pub struct Field<'a> {
     pub value: Value<'a>,
 }
 
-/// Fields in the order of the wire. Whatever is in here can be encoded in both forms.
+/// The fields of a message in transmission order. Every `Frame` can be encoded as netstrings and as text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Frame {
-    /// All fields as `NAME=VALUE`, one behind the other: one place in memory for a frame, not two for each field, and written
-    /// into both forms as they are.
+    /// All fields as concatenated `NAME=VALUE`. One buffer avoids two allocations per field, and encoders copy from it
+    /// directly.
     bytes: Vec<u8>,
     places: Vec<Place>,
-    /// A bit for each name, several of which may share one: most names that are looked for are not there.
+    /// A Bloom filter of the field names, because most lookups are for absent fields.
     names: u64,
     weight: usize,
 }
 
-/// Where a field is. The frame has less than 65,536 bytes.
+/// The location of a field in the frame's buffer, which is smaller than 64 KiB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Place {
     key: Key,
@@ -66,7 +66,7 @@ struct Place {
     binary: bool,
 }
 
-/// The first bytes of a name and its length: names with different keys differ. Each name is compared with all others.
+/// A field name's length and first seven bytes, packed for fast comparison. Different keys imply different names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Key(u64);
 
@@ -81,12 +81,12 @@ pub enum FieldError {
     TooMany,
     #[error("the fields of the frame are too long for one datagram")]
     TooLong,
-    #[error("a text field holds a NUL or 0x13 byte")]
+    #[error("a text field contains a NUL or 0x13 byte")]
     BadText,
 }
 
 impl Key {
-    /// Nothing when the bytes can be no name.
+    /// Returns `None` if the bytes are not a valid field name.
     fn of(name: &[u8]) -> Option<Key> {
         if name.is_empty() || name.len() > NAME_MAX {
             return None;
@@ -94,7 +94,7 @@ impl Key {
         let mut plain = true;
         let mut key = name.len() as u64;
         for (place, byte) in name.iter().enumerate() {
-            #[allow(clippy::indexing_slicing, reason = "a byte cannot leave a table of 256")]
+            #[allow(clippy::indexing_slicing, reason = "a u8 is always a valid index into 256 entries")]
             let in_names = IN_NAMES[usize::from(*byte)];
             plain &= in_names;
             if place < 7 {
@@ -104,7 +104,7 @@ impl Key {
         plain.then_some(Key(key))
     }
 
-    /// One bit of 64, spread by the golden ratio.
+    /// The key's bit in the Bloom filter, chosen by Fibonacci hashing.
     fn bit(self) -> u64 {
         1u64.rotate_left((self.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58) as u32)
     }
@@ -141,7 +141,7 @@ impl Frame {
         Frame { bytes: Vec::with_capacity(BYTES_USUAL), places: Vec::with_capacity(FIELDS_USUAL), names: 0, weight: 0 }
     }
 
-    /// Appends a field. `auth` is no name for it: the encoders write that one.
+    /// Appends a field. The name `auth` is reserved for the encoders.
     ///
     /// # Errors
     /// [`FieldError`] when the frame could not be encoded or decoded with it; the frame is unchanged then.
@@ -149,14 +149,14 @@ impl Frame {
         if name == AUTH {
             return Err(FieldError::Duplicate);
         }
-        // One place stays free for the inner signature.
+        // Reserve one field for the inner signature.
         if self.places.len() >= FIELDS_MAX.saturating_sub(1) {
             return Err(FieldError::TooMany);
         }
         self.add(name.as_bytes(), value)
     }
 
-    /// As [`Frame::push`], for decoders: the inner signature is kept as it came.
+    /// Like [`Frame::push`], but also accepts the `auth` field. For decoders.
     pub(crate) fn add(&mut self, name: &[u8], value: Value<'_>) -> Result<(), FieldError> {
         self.place(name, value)?;
         self.bytes.extend_from_slice(name);
@@ -165,7 +165,7 @@ impl Frame {
         Ok(())
     }
 
-    /// As [`Frame::add`], for `NAME=VALUE` as it came, cut at its first `=`.
+    /// Like [`Frame::add`], for a received `NAME=VALUE` whose first `=` is at offset `equals`.
     pub(crate) fn add_line(&mut self, line: &[u8], equals: usize, binary: bool) -> Result<(), FieldError> {
         let (name, value) = line.split_at_checked(equals).ok_or(FieldError::BadName)?;
         let value = value.strip_prefix(b"=").ok_or(FieldError::BadName)?;
@@ -174,7 +174,7 @@ impl Frame {
         Ok(())
     }
 
-    /// Notes where a field will be, behind all others.
+    /// Validates a field and records its location. The caller appends the bytes.
     fn place(&mut self, name: &[u8], value: Value<'_>) -> Result<(), FieldError> {
         let key = Key::of(name).ok_or(FieldError::BadName)?;
         if self.find(key, name).is_some() {
@@ -191,7 +191,7 @@ impl Frame {
         if weight > WEIGHT_MAX {
             return Err(FieldError::TooLong);
         }
-        // None of these is above the weight.
+        // These casts cannot truncate: the name length and the total size were checked above.
         let (start, value_len, name_len) = (self.bytes.len() as u32, bytes.len() as u32, name.len() as u8);
         self.weight = weight;
         self.names |= key.bit();
@@ -199,17 +199,17 @@ impl Frame {
         Ok(())
     }
 
-    /// All fields as they came, the inner signature (`auth`) included.
+    /// All fields in order, including the inner signature (`auth`).
     pub fn fields(&self) -> impl ExactSizeIterator<Item = Field<'_>> {
         self.places.iter().map(|place| self.field(place))
     }
 
-    /// The fields that say something: all but `auth`.
+    /// All fields except `auth`.
     pub fn payload(&self) -> impl Iterator<Item = Field<'_>> {
         self.fields().filter(|field| field.name != AUTH)
     }
 
-    /// The payload for encoders, which need no text: `NAME=VALUE`, and where a binary value begins in it.
+    /// The payload as raw `NAME=VALUE` slices for the encoders, with the offset of the value if it is binary.
     pub(crate) fn lines(&self) -> impl Iterator<Item = (&[u8], Option<usize>)> {
         self.places.iter().filter(|place| self.name(place) != AUTH.as_bytes()).map(|place| {
             let value = usize::from(place.name_len).saturating_add(1);
@@ -257,7 +257,7 @@ impl Frame {
 
 /// Length of a field in the longer of the two forms, at most a few bytes too high.
 fn weight(name: &[u8], value: Value<'_>) -> usize {
-    // "12345:(0)" "=" "," around a netstring; "(1)" "=" and a newline around a line.
+    // Overhead per field: `12345:(0)`, `=` and `,` in a netstring, which exceeds that of a text line.
     const AROUND: usize = 11;
     let value = match value {
         Value::Text(text) => text.len(),

@@ -1,5 +1,6 @@
-//! The numbered keys of authkeys, and the one question: does this digest match?
-//! Not here: reading authkeys (systole-config), the digests themselves (auth.rs).
+//! Signs and verifies frames with the numbered keys of authkeys.
+//!
+//! See auth.rs for the digests. systole-config parses the file.
 
 use crate::auth::{DigestText, Method, Secret, digest};
 use crate::reject::Reject;
@@ -14,7 +15,7 @@ const SLOTS: usize = 16;
 pub struct Keys {
     active: Key,
     slots: [Option<Key>; SLOTS],
-    /// The key that is being changed to.
+    /// The new key of a rotation in progress.
     next: Option<u8>,
     /// Made by [`Keys::crc_only`]: any number may stand for crc.
     crc_only: bool,
@@ -25,7 +26,7 @@ struct Key {
     index: u8,
     method: Method,
     secret: Secret,
-    /// False for a leftover beside a stronger key that signs.
+    /// False for a key that is weaker than the signing key, unless `#@ accept` allows it.
     accepted: bool,
 }
 
@@ -34,15 +35,15 @@ struct Key {
 pub enum KeysError {
     #[error("key number {0} is above 15; choose a number from 1 to 15")]
     BadIndex(u8),
-    #[error("key number {0} is given twice; remove one of the two lines")]
+    #[error("key number {0} is defined twice; remove one of the two lines")]
     Twice(u8),
-    #[error("key number {0} has no secret; only crc needs none")]
+    #[error("key number {0} has no secret; every method except crc needs one")]
     NoSecret(u8),
-    #[error("`auth {0}` names a key that does not exist; add the line of key {0}, or name another")]
+    #[error("`auth {0}` refers to an undefined key; define key {0} or select another")]
     NoActive(u8),
-    #[error("`#@ accept {0}` names a key that does not exist; take that line out, or add the line of key {0}")]
+    #[error("`#@ accept {0}` refers to an undefined key; define key {0} or remove the line")]
     NoAccepted(u8),
-    #[error("`#@ next {0}` names a key that does not exist; take that line out, or add the line of key {0}")]
+    #[error("`#@ next {0}` refers to an undefined key; define key {0} or remove the line")]
     NoNext(u8),
 }
 
@@ -76,8 +77,8 @@ impl Keys {
     /// Keys as (number, method, secret bytes as written in authkeys); `active` is the number that signs.
     /// A secret given with crc is ignored, as Heartbeat does. The secret bytes are wiped.
     ///
-    /// Frames are accepted under every key of the set, so that keys can be changed node by node. Only a key that is weaker
-    /// than the signing one is not: a forgotten line would undo what the stronger key protects.
+    /// Frames signed with any of the keys are accepted, so that keys can be rotated one node at a time. The exception
+    /// is a key weaker than the signing key, since a forgotten line would defeat the stronger one.
     ///
     /// # Errors
     /// [`KeysError`] for the first entry that cannot be used.
@@ -104,8 +105,8 @@ impl Keys {
         Ok(Keys { active: key, slots, next: None, crc_only: false })
     }
 
-    /// Accepts frames under this key whatever the signing one is (`#@ accept N`). For a crc that opens the cluster to
-    /// everybody on the network; it is meant for the days in which one node after the other gets a real key.
+    /// Accepts this key even if it is weaker than the signing key (`#@ accept N`). Meant for migration only: accepting
+    /// crc opens the cluster to every host on the network.
     ///
     /// # Errors
     /// There is no such key.
@@ -115,7 +116,7 @@ impl Keys {
         Ok(self)
     }
 
-    /// Names the key that is being changed to (`#@ next N`), so that beats tell of it.
+    /// Sets the new key of a rotation (`#@ next N`), which heartbeats then announce.
     ///
     /// # Errors
     /// There is no such key.
@@ -124,7 +125,7 @@ impl Keys {
         Ok(Keys { next: Some(index), ..self })
     }
 
-    /// What the other nodes may know of these keys.
+    /// The numbers and fingerprints of the signing key and the next key, which are safe to announce.
     pub fn in_use(&self) -> KeyUse {
         let id = |key: &Key| {
             let digest = digest(&key.secret, b"mark");
@@ -138,7 +139,7 @@ impl Keys {
         self.slots.get(usize::from(index))?.as_ref()
     }
 
-    /// The key for the sealed frames of one origin, under that number of authkeys.
+    /// Derives the encryption key for one sender and session from key number `index`.
     pub(crate) fn derive(&self, index: u8, origin: &[u8]) -> Result<Zeroizing<[u8; 32]>, Reject> {
         let missing = if self.crc_only { Reject::NoKey(index) } else { Reject::UnknownKey(index) };
         self.slot(index).ok_or(missing)?.secret.derive(origin).ok_or(Reject::WrongDigest(index))
@@ -161,7 +162,7 @@ impl Keys {
         Signature::new(self.active.index, &digest(&self.active.secret, data))
     }
 
-    /// Checks a signature text from the wire over `data`, with the key that it names. Heartbeat takes its own active
+    /// Verifies a received signature over `data`, with the key that the signature names. Heartbeat uses its own active
     /// key for netstrings instead, which breaks key rotation.
     pub(crate) fn check(&self, form: Form, signature: &[u8], data: &[u8]) -> Result<Proof, Reject> {
         let (index, given) = split_signature(signature).ok_or(Reject::BadSignature)?;

@@ -1,7 +1,8 @@
-//! systole-wire: bytes to verified messages and back, in the two open forms of Linux-HA Heartbeat and in our sealed one.
-//! Here live framing, digests, strict parsing and the spelling of messages. Not here: sockets, clocks, decisions.
-//! The way in is always the same: check the digest over the raw bytes, and only then look at what they say. No parser of a
-//! library has that order, or gives the bytes back as Heartbeat writes them.
+//! Encodes, authenticates and decodes cluster messages, in Heartbeat's two plaintext formats and Systole's encrypted
+//! one.
+//!
+//! The crate does no IO and reads no clock. Every decoder verifies the digest over the raw bytes before it parses them.
+//! The parsers are our own because no library works in that order or reproduces Heartbeat's output byte for byte.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 

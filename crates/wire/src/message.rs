@@ -1,5 +1,4 @@
-//! Frames to messages and back.
-//! Not here: framing and digests; what anybody does about a message (systole-core).
+//! Converts between frames and typed messages.
 
 mod fields;
 mod read;
@@ -10,38 +9,36 @@ use crate::reject::Reject;
 use crate::verified::Verified;
 use systole_core::{Message, NameError};
 
-/// What the sender stamps on a message and no decision may depend on.
+/// Sender metadata that Heartbeat's format requires. No decision may depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamp {
     /// `ts`: seconds since 1970 by the sender's clock; never 0, receivers drop that.
     pub sent_at_s: u64,
     /// `ld`: the line of /proc/loadavg or `n/a`; empty when absent, as on all `NS_` types.
     pub load: String,
-    /// `ttl`: nobody reads it; 0 when absent.
+    /// `ttl`: unused by receivers; 0 when absent.
     pub ttl: u32,
 }
 
-/// Why a message cannot be written. None of these can happen to a message made from a checked configuration of a
-/// sane size.
+/// Why a message cannot be encoded. None of these occurs with a valid configuration of reasonable size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
-    #[error("the message cannot be sent: {0}")]
+    #[error("cannot encode the message: {0}")]
     Field(#[from] FieldError),
-    #[error("the message cannot be sent: `{0}` holds control characters or is too long")]
+    #[error("cannot encode the message: field `{0}` contains control characters or is too long")]
     BadValue(&'static str),
-    #[error("the message cannot be sent: `{0}` holds no node name: {1}")]
+    #[error("cannot encode the message: field `{0}` is not a valid node name: {1}")]
     BadNode(&'static str, NameError),
-    #[error("the message cannot be sent: it names more than 32 heard nodes, 1024 groups or 256 nodes")]
+    #[error("cannot encode the message: it lists more than 32 peers, 1024 groups or 256 nodes")]
     TooMany,
-    #[error("the message cannot be sent: this daemon has used up the numbers of its sealed frames; restart it")]
+    #[error("cannot encrypt the message: the frame counter is exhausted; restart systoled")]
     Exhausted,
 }
 
 /// Reads a verified frame.
 ///
 /// # Errors
-/// [`Reject`] when a field that the type needs is missing or holds no valid value. Fields that nobody knows are
-/// ignored, and types that nobody knows become `Body::Other`.
+/// Fails if a required field is missing or invalid. Unknown fields are ignored, and unknown types become `Body::Other`.
 pub fn decode(frame: Verified<Frame>) -> Result<Verified<(Message, Stamp)>, Reject> {
     frame.try_map(|frame| read::read(&frame))
 }
@@ -57,16 +54,17 @@ pub fn encode(message: &Message, stamp: &Stamp) -> Result<Frame, EncodeError> {
 /// Name of Heartbeat's client program that watches ping nodes.
 const IPFAIL: &str = "ipfail";
 
-/// Ours alone (decisions/0020). The prefix says that such a message has no number, so none is missed or asked for again.
+/// Systole's messages for comparing configurations (decision 20). The `NS_` prefix marks them as unsequenced, so they
+/// are never retransmitted.
 const ASK_LINES: &str = "NS_sy_ask";
 const LINES: &str = "NS_sy_lines";
 
 /// Longest free text (`info`, a group key) in bytes.
 const TEXT_MAX: usize = 1024;
-/// Most names in a node list.
+/// The maximum number of names in a node list.
 const NODES_MAX: usize = 256;
 
-/// May this text go on the wire and into logs? No control characters, and no novels.
+/// Whether the text is safe to send and to log: limited in length and free of control characters.
 fn is_clean(text: &str) -> bool {
     let plain = text.bytes().fold(true, |plain, byte| plain & matches!(byte, b' '..=b'~'));
     text.len() <= TEXT_MAX && (plain || !text.chars().any(char::is_control))

@@ -1,5 +1,4 @@
-//! The netstring form: what Heartbeat sends in every datagram.
-//! Not here: which keys exist (keys.rs), the text form, whose rendering the inner signature covers (text.rs).
+//! The netstring format, which Heartbeat uses for datagrams. Its inner signature covers the text rendering (text.rs).
 
 use crate::frame::{FRAME_MAX, Frame};
 use crate::keys::{Keys, Signature};
@@ -11,13 +10,13 @@ pub(crate) const START: &[u8] = b"###\n";
 const END: &[u8] = b"%%%\n";
 /// Longest outer signature: "43:15 " and 40 digits and a comma.
 const TAIL_MAX: usize = 47;
-/// Markers and both signatures.
+/// The space reserved for the markers and both signatures.
 const AROUND: usize = 120;
 
 /// Decodes one datagram in netstring form.
 ///
 /// # Errors
-/// [`Reject`]; nothing between the markers is looked at, and nothing allocated, before the digest has matched.
+/// Returns a [`Reject`]. No field is parsed and nothing is allocated until the digest matches.
 pub fn decode_net(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     if bytes.is_empty() {
         return Err(Reject::Empty);
@@ -38,8 +37,8 @@ pub fn decode_net(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> 
     Ok(Verified::new(parse_fields(body)?, proof))
 }
 
-/// Finds the end marker from behind: the signed bytes up to and including it, and what follows.
-/// What follows cannot hold the marker itself, so the last one is the right one.
+/// Splits after the end marker, into the signed bytes and the signature. A signature cannot contain the marker, so the
+/// last occurrence is the right one.
 fn split_tail(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let window = TAIL_MAX.saturating_add(END.len());
     let from = bytes.len().saturating_sub(window);
@@ -47,14 +46,14 @@ fn split_tail(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(from.saturating_add(place).saturating_add(END.len()))
 }
 
-/// `LEN ":" content ","`, LEN in decimal without padding; the content and the rest.
+/// Parses `LEN ":" content ","`, with LEN in unpadded decimal. Returns the content and the remaining bytes.
 fn take_netstring(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let colon = bytes.iter().take(6).position(|b| *b == b':')?;
     let (digits, rest) = bytes.split_at_checked(colon)?;
     if digits.is_empty() || (digits.len() > 1 && digits.starts_with(b"0")) {
         return None;
     }
-    // Five digits at most.
+    // The length has at most five digits, so it cannot overflow.
     let len = digits.iter().try_fold(0usize, |len, digit| {
         let digit = digit.is_ascii_digit().then(|| digit.wrapping_sub(b'0'))?;
         Some(len.saturating_mul(10).saturating_add(usize::from(digit)))
@@ -63,7 +62,7 @@ fn take_netstring(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((content, rest.strip_prefix(b",")?))
 }
 
-/// `LEN ":" "(" T ")" NAME "=" VALUE ","`, again and again.
+/// Parses a sequence of `LEN ":" "(" T ")" NAME "=" VALUE ","`.
 pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
     let mut frame = Frame::new();
     while !body.is_empty() {
@@ -81,14 +80,14 @@ pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
     Ok(frame)
 }
 
-/// Encodes with both signatures, as Heartbeat does with `msgfmt classic`, its default: a field `auth` inside over the
-/// text rendering, and one behind the end over all bytes before it.
+/// Encodes with both signatures, like Heartbeat's default `msgfmt classic`: an `auth` field over the text rendering,
+/// and a trailing signature over all preceding bytes.
 pub fn encode_net(frame: &Frame, keys: &Keys) -> Vec<u8> {
     encode(frame, keys, Some(&keys.sign(&text::render(frame))))
 }
 
-/// Encodes in netstring and in text form, as [`encode_net`] and [`crate::encode_text`] do. The inner signature of the
-/// one is that of the other, so this is cheaper than both by themselves.
+/// Encodes as both [`encode_net`] and [`crate::encode_text`] do. This is cheaper than calling both, because they share
+/// one signature.
 pub fn encode_both(frame: &Frame, keys: &Keys) -> (Vec<u8>, Vec<u8>) {
     let lines = text::render(frame);
     let signature = keys.sign(&lines);
@@ -128,7 +127,7 @@ fn put_netstring(out: &mut Vec<u8>, before: &[u8], content: &[u8]) {
     out.push(b',');
 }
 
-/// No frame has room for a longer one than the digits here.
+/// Appends a decimal length. Six digits are enough for any frame.
 fn put_decimal(out: &mut Vec<u8>, number: usize) {
     let mut digits = [b'0'; 6];
     let (mut rest, mut used) = (number, 0usize);

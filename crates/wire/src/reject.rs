@@ -1,43 +1,49 @@
-//! Why bytes from the wire are refused: a stable word for counting, a sentence for people.
-//! Not here: the bytes. Nothing of what was received ever appears in these sentences.
+//! The reasons for rejecting received data, each with a stable identifier and a message. Messages never quote received
+//! bytes.
 
 use crate::frame::FieldError;
 use systole_core::{NameError, Refusal};
 
-/// Why a frame is refused. The frame counts as silence.
+/// Why a frame is rejected. A rejected frame does not count as a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Reject {
     #[error("the datagram or file is empty")]
     Empty,
     #[error("the frame is longer than 64 KiB")]
     TooLong,
-    #[error("the bytes do not begin like a frame (### or >>>); something else talks on this medium")]
+    #[error("the data is not a heartbeat frame (no ### or >>> header); another program may be using this port")]
     NoStart,
-    #[error("bytes between the frames of a serial line; check the cable, the speed, and who else has the port open")]
+    #[error(
+        "unexpected bytes on the serial link; check the cable, the baud rate, and whether another program uses \
+         the port"
+    )]
     Garbage,
-    #[error("the frame is cut: its end is missing")]
+    #[error("the frame is truncated")]
     Cut,
-    #[error("the frame carries no digest; its sender does not sign")]
+    #[error("the frame is not signed")]
     NoSignature,
-    #[error("the signature is not written as a key number and a digest")]
+    #[error("the frame's signature is malformed: expected a key number and a digest")]
     BadSignature,
     #[error("the frame is signed with key number {0}, which this node's authkeys does not have")]
     UnknownKey(u8),
-    #[error("the frame is signed with key number {0} and no keys were given to check it; name the authkeys file")]
+    #[error("the frame is signed with key number {0}; specify an authkeys file to verify it")]
     NoKey(u8),
     #[error(
-        "the frame is signed with key number {0}, a crc, beside which a key with a secret signs here; change `auth` of its \
-         sender, or allow it for a while with `#@ accept {0}` in authkeys"
+        "the frame uses key number {0} (crc), which is weaker than this node's key; change `auth` on the \
+         sender, or allow it temporarily with `#@ accept {0}` in authkeys"
     )]
     WeakKey(u8),
     #[error(
-        "the frame is signed with key number {0} and not sealed, while this node seals; change `auth` of its sender, or allow \
-         it for a while with `#@ accept {0}` in authkeys"
+        "the frame (key number {0}) is not encrypted, but this node requires encryption; change `auth` on the \
+         sender, or allow it temporarily with `#@ accept {0}` in authkeys"
     )]
     OpenKey(u8),
-    #[error("the digest does not match: the key number {0} differs between the nodes, or the bytes were changed")]
+    #[error(
+        "the digest does not match: key number {0} in authkeys differs between the nodes, or the frame was \
+         corrupted"
+    )]
     WrongDigest(u8),
-    #[error("the frame is signed correctly, but is not made of well-formed fields")]
+    #[error("the frame has a valid signature but malformed fields")]
     Malformed,
     #[error("a field has a type that is neither text nor binary")]
     BadType,
@@ -45,16 +51,16 @@ pub enum Reject {
     Field(#[from] FieldError),
     #[error("the message lacks the field `{0}`")]
     Missing(&'static str),
-    #[error("the field `{0}` of the message holds no valid value")]
+    #[error("the message has an invalid value in field `{0}`")]
     BadValue(&'static str),
-    #[error("the field `{0}` holds no node name: {1}")]
+    #[error("the message has an invalid node name in field `{0}`: {1}")]
     BadNode(&'static str, NameError),
-    #[error("the Systole part of the beat (field `sy`) is malformed")]
+    #[error("the heartbeat's Systole extension (field `sy`) is malformed")]
     BadBeat,
 }
 
 impl Reject {
-    /// A short stable word, for counters and machines.
+    /// A short, stable identifier for counters and JSON.
     pub fn reason(&self) -> &'static str {
         match self {
             Reject::Empty => "empty",
@@ -79,8 +85,8 @@ impl Reject {
         }
     }
 
-    /// What a whole frame that is refused for this reason says of its sender: somebody speaks, with another key or
-    /// another version. Nothing for bytes that are no frame.
+    /// Whether the rejection suggests a sender with another key or with another version. `None` if the data were not a
+    /// complete frame.
     pub fn refusal(&self) -> Option<Refusal> {
         match self {
             Reject::Empty | Reject::TooLong | Reject::NoStart | Reject::Garbage | Reject::Cut | Reject::NoKey(_) => {
@@ -102,7 +108,7 @@ impl Reject {
         }
     }
 
-    /// Did the frame fail before it proved who sent it? Then it says nothing about any node.
+    /// Whether the frame was rejected before its sender was authenticated.
     pub fn is_unauthenticated(&self) -> bool {
         matches!(
             self,

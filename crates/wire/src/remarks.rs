@@ -1,10 +1,13 @@
-//! The field `sy_info` of a beat: `v=VERSION [k=KEY/MARK] [n=KEY/MARK] [r=GROUP/AGE[+]]... [d=GROUP/AGE[+]]...`.
-//! Not here: what remarks mean (systole-core, observer).
+//! The informational field `sy_info` of a heartbeat: `v=VERSION [k=KEY/MARK] [n=KEY/MARK] [r=GROUP/AGE[+]]...
+//! [d=GROUP/AGE[+]]...`.
 //!
-//! `k`: the key that signs, by its number and a mark of its secret. `n`: the key that it is changing to.
-//! `r`: the sender has served the group for AGE milliseconds. `d`: the group has been down that long. `+`: or longer. Numbers and
-//! text are spelled as in `sy`. Older nodes pass over an unknown field, while a new version of `sy` would make them ask for an
-//! upgrade. No decision depends on remarks, so a word that is not understood is skipped and never costs the beat.
+//! - `k`, `n`: the number and fingerprint of the signing key, and of the new key during a rotation.
+//! - `r`: the sender has run the group for AGE milliseconds.
+//! - `d`: the group has been down for AGE milliseconds.
+//! - `+`: AGE is a lower bound.
+//!
+//! Numbers and text are encoded as in `sy`. This is a separate field because older nodes ignore it, whereas a new
+//! version of `sy` would make them ask for an upgrade. No decision depends on it, so unknown items are skipped.
 
 use crate::beat::{eight_digits, free_text, hex, push_free_text};
 use crate::frame::{Frame, Value};
@@ -16,12 +19,12 @@ use systole_core::{GroupId, NodeName};
 
 const FIELD: &str = "sy_info";
 
-/// Adds remarks to the frame of a beat. A frame that has no room left goes without them.
+/// Adds the informational field to a heartbeat frame, unless the frame is full.
 pub fn add(frame: &mut Frame, remarks: &Remarks) {
     let _ = frame.push(FIELD, Value::Text(encode(remarks).as_bytes()));
 }
 
-/// The remarks in a frame, if it has any.
+/// Reads the informational field of a frame, if it has one.
 pub fn read(frame: &Verified<Frame>) -> Option<Remarks> {
     let text = |name| match frame.get().get(name)? {
         Value::Text(text) => std::str::from_utf8(text).ok(),

@@ -1,18 +1,21 @@
-//! The sealed form: a fixed header, then the content under ChaCha20-Poly1305 (RFC 8439).
-//! Not here: what the content is (sealed/content.rs), what a node remembers between frames (session.rs).
+//! The encrypted format: a fixed header, then the content encrypted with ChaCha20-Poly1305 (RFC 8439).
+//!
+//! See sealed/content.rs for the content, and session.rs for the state kept between frames.
 //!
 //! | bytes | |
 //! | --- | --- |
 //! | 1 | version `0xa0`, plus the number of the key |
 //! | 4 | sender: FNV-1a of its name in lower case |
-//! | 8 | life: drawn at each start |
-//! | 5 | number of the frame in that life; from 2^39 on for last words |
+//! | 8 | session ID, chosen at random on each start |
+//! | 5 | frame number in the session; 2^39 and above for final messages after the heart process has died |
 //! | any | content, encrypted |
 //! | 16 | tag over all of it |
 //!
-//! Numbers are big-endian, and the header is the associated data. The key is the HMAC-SHA256 of `systole seal 1 `, sender and life,
-//! under the digits of authkeys in lower case. The number is the nonce, so none comes twice under a key, whatever happens to disks
-//! and clocks. A serial link carries `=` and the same bytes in unpadded base64, as one line between the markers of the text form.
+//! Numbers are big-endian, and the header is the associated data. The key is the HMAC-SHA256 of `systole seal 1 `,
+//! sender and session ID, keyed with the lower-case hex digits from authkeys. The frame number is the nonce, so no
+//! nonce repeats under a key, whatever happens to disks and clocks.
+//!
+//! A serial link carries `=` and the same bytes in unpadded base64, as one line between the markers of the text format.
 
 mod ciphers;
 pub(crate) mod content;
@@ -31,16 +34,16 @@ use chacha20poly1305::aead::{Aead, Payload};
 use content::Content;
 use systole_core::NodeName;
 
-/// In the high half of the first byte. Heartbeat's frames begin with ASCII.
+/// The format version, in the high nibble of the first byte. Heartbeat's frames begin with ASCII, so they cannot match.
 const VERSION: u8 = 0xa0;
 const HEADER: usize = 18;
 const TAG: usize = 16;
-/// Five bytes hold the numbers below this.
+/// The exclusive upper limit of the five-byte frame number.
 pub(crate) const NUMBERS: u64 = 1 << 40;
-/// No field has an empty name, so no line of the text form begins with this.
+/// The prefix of an encrypted frame on a serial link. No text line begins with it, because field names are never empty.
 const LINE: &[u8] = b"=";
 
-/// What a listener can read.
+/// The unencrypted header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     pub sender: u32,
@@ -54,7 +57,7 @@ impl Header {
         [&[VERSION | key][..], &self.sender.to_be_bytes(), &self.life.to_be_bytes(), &number].concat()
     }
 
-    /// With the number of its key.
+    /// Parses the key number and the header.
     fn read(bytes: &[u8]) -> Option<(u8, Header)> {
         let (first, rest) = bytes.split_first()?;
         let (sender, rest) = rest.split_first_chunk()?;
@@ -69,12 +72,13 @@ impl Header {
     }
 }
 
-/// Do these bytes begin like a sealed frame?
+/// Whether the bytes begin like an encrypted frame.
 pub fn is_sealed(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| first & 0xf0 == VERSION)
 }
 
-/// The hash of a name in the header (FNV-1a). It has no key, so a node with another key can still be named.
+/// Hashes a node name for the header (FNV-1a). The hash is unkeyed, so a sender with the wrong key can still be
+/// identified.
 pub fn sender(name: &NodeName) -> u32 {
     name.as_str().bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
@@ -83,14 +87,18 @@ pub(crate) fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
     Header::read(bytes).is_some_and(|(_, header)| header.sender == sender(name))
 }
 
-/// Seals any content. Nothing when the signing key is not a sealed one, or the number is too high.
-/// A header must never be used twice: [`Session`](crate::Session) sees to that.
+/// Encrypts arbitrary content. Returns `None` if the signing key is not `sealed` or the frame number is too high.
+///
+/// A header must never be used twice; [`Session`](crate::Session) ensures that.
 pub fn seal(header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
     seal_by(&mut Ciphers::default(), header, content, keys)
 }
 
 pub(crate) fn seal_by(ciphers: &mut Ciphers, header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
-    let (key, _) = Some(keys.active()).filter(|_| header.number < NUMBERS)?;
+    if header.number >= NUMBERS {
+        return None;
+    }
+    let (key, _) = keys.active();
     let mut bytes = header.bytes(key);
     let payload = Payload { msg: content, aad: &bytes };
     bytes.extend(ciphers.with(keys, key, header, |cipher| cipher.encrypt(&header.nonce(), payload).ok()).ok()?);
@@ -109,17 +117,17 @@ pub(crate) fn open(ciphers: &mut Ciphers, bytes: &[u8], keys: &Keys) -> Result<V
     Ok(Verified::new((header, Content::read(&plain)?), proof))
 }
 
-/// One frame by itself, for tools. A short beat shows only its own numbers.
+/// Decrypts a single frame without session state, for tools. A short heartbeat yields only its sequence number.
 pub(crate) fn fields(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     open(&mut Ciphers::default(), bytes, keys)?.try_map(|(_, content)| content.into_fields())
 }
 
-/// A sealed frame as a serial link carries it.
+/// Wraps an encrypted frame for a serial link.
 pub(crate) fn line(bytes: &[u8]) -> Vec<u8> {
     [text::START, LINE, STANDARD_NO_PAD.encode(bytes).as_bytes(), b"\n", text::END].concat()
 }
 
-/// The sealed frame between two markers, if there is one.
+/// Extracts the encrypted frame from the text between two markers, if it is one.
 pub(crate) fn of_line(body: &[u8]) -> Option<Vec<u8>> {
     STANDARD_NO_PAD.decode(body.strip_prefix(LINE)?.strip_suffix(b"\n")?).ok().filter(|bytes| is_sealed(bytes))
 }

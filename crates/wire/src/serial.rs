@@ -1,5 +1,4 @@
-//! Frames out of a stream of bytes: what a serial line gives after cuts, noise and joined frames.
-//! Not here: the port itself (systole-sys), one frame's text (text.rs).
+//! Finds frames in the byte stream of a serial link, despite noise and truncated frames. See text.rs for their format.
 
 use crate::frame::{FRAME_MAX, Frame};
 use crate::keys::Keys;
@@ -8,7 +7,7 @@ use crate::sealed;
 use crate::text::decode_body;
 use crate::verified::Verified;
 
-/// Most bytes kept. A reader that never asks for frames loses the oldest bytes, not its memory.
+/// The buffer limit. If frames are not consumed, the oldest bytes are dropped.
 const BUFFER_MAX: usize = 2 * FRAME_MAX;
 const START: &[u8] = b">>>";
 const END: &[u8] = b"<<<";
@@ -20,17 +19,18 @@ const END: &[u8] = b"<<<";
 #[derive(Debug, Clone, Default)]
 pub struct TextStream {
     buffer: Vec<u8>,
-    /// Everything before this place has been dealt with.
+    /// The offset up to which the buffer can be discarded.
     done: usize,
-    /// Everything before this place has been looked at, up to whole lines.
+    /// The offset of the first line that has not been scanned.
     seen: usize,
-    /// There is no newline between `seen` and this place, so that noise without any is looked at once.
+    /// The offset up to which no newline follows `seen`. It avoids rescanning long noise.
     searched: usize,
     /// Where the body of the unfinished frame begins.
     body: Option<usize>,
-    /// Where another frame may have begun within it, behind the rest of a cut line.
+    /// The offset after a second start marker within the unfinished frame, where decoding is retried if that frame is
+    /// invalid.
     again: Option<usize>,
-    /// Within a run of bytes that belong to no frame, already reported.
+    /// Whether the current run of bytes outside any frame has already been reported.
     garbage: bool,
     /// Bytes were lost because the buffer was full.
     overflow: bool,
@@ -42,7 +42,7 @@ impl TextStream {
         TextStream::default()
     }
 
-    /// Appends what arrived.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.forget_done();
         self.buffer.extend_from_slice(bytes);
@@ -53,12 +53,12 @@ impl TextStream {
         }
     }
 
-    /// Nothing of what came matters any more: the next bytes are read as the first ones are.
+    /// Whether nothing is pending, so that the stream behaves like a new one.
     pub fn is_idle(&self) -> bool {
         self.body.is_none() && !self.garbage && !self.overflow && self.done == self.buffer.len()
     }
 
-    /// The next frame or the next piece of damage; `None` when more bytes are needed.
+    /// Returns the next frame or error, or `None` when more bytes are needed.
     pub fn next(&mut self, keys: &Keys) -> Option<Result<Verified<Frame>, Reject>> {
         self.next_by(|body| match sealed::of_line(body) {
             Some(bytes) => sealed::fields(&bytes, keys),
@@ -66,7 +66,7 @@ impl TextStream {
         })
     }
 
-    /// The same with another decoder for what stands between the markers.
+    /// Like [`TextStream::next`], with a custom decoder for the bytes between the markers.
     pub(crate) fn next_by<T>(
         &mut self,
         mut decode: impl FnMut(&[u8]) -> Result<T, Reject>,
@@ -82,7 +82,7 @@ impl TextStream {
         self.too_long()
     }
 
-    /// The stream has ended: reports what is left of an unfinished frame, or of bytes that belong to none.
+    /// Ends the stream, and reports an unfinished frame or trailing garbage.
     pub fn finish(&mut self) -> Option<Reject> {
         let rest = self.buffer.get(self.seen..).unwrap_or_default();
         let left = if self.body.is_some() || rest.starts_with(START) {
@@ -96,7 +96,7 @@ impl TextStream {
         left
     }
 
-    /// The next whole line not yet looked at, without its newline.
+    /// The range of the next complete, unscanned line, without its newline.
     fn next_line(&mut self) -> Option<(usize, usize)> {
         let start = self.seen;
         let from = start.max(self.searched);
@@ -120,8 +120,8 @@ impl TextStream {
         match self.body {
             Some(body) if ends => {
                 let result = self.finish_frame(body, start, decode);
-                // A lost newline joins an end with the next start. Not so when the frame is tried again from a later
-                // start: the line comes once more then.
+                // A lost newline can join an end marker with the next start marker. Skip this after a rewind, because
+                // the line will be scanned again.
                 if begins && self.seen > end {
                     self.begin();
                 }
@@ -151,14 +151,14 @@ impl TextStream {
         }
     }
 
-    /// A frame begins at the line not yet looked at.
+    /// Starts a frame at the next unscanned line.
     fn begin(&mut self) {
         (self.body, self.again, self.garbage) = (Some(self.seen), None, false);
         self.done = self.seen;
     }
 
-    /// The unfinished frame ends before `end`. When it proves bad and another may have begun within it, that one is
-    /// tried next.
+    /// Decodes the frame that ends at `end`. If it is invalid and contains another start marker, rewinds to that
+    /// marker.
     fn finish_frame<T>(
         &mut self,
         body: usize,
@@ -178,12 +178,12 @@ impl TextStream {
         }
     }
 
-    /// Forgets everything before a later start and reads on from there.
+    /// Discards everything before `place` and reads a new frame from there.
     fn restart(&mut self, place: usize) {
         (self.seen, self.searched, self.done, self.body) = (place, place, place, Some(place));
     }
 
-    /// Gives up a frame, or a line outside of any, that has grown beyond all bounds without an end.
+    /// Discards an unterminated frame or line that exceeds the maximum frame size.
     fn too_long<T>(&mut self) -> Option<Result<T, Reject>> {
         if self.buffer.len().saturating_sub(self.done) <= FRAME_MAX {
             return None;
@@ -192,7 +192,7 @@ impl TextStream {
             self.restart(again);
             return Some(Err(Reject::TooLong));
         }
-        // The last bytes stay: they may be the beginning of a start.
+        // Keep the last bytes, which may be part of a start marker.
         let keep = self.buffer.len().saturating_sub(START.len());
         (self.seen, self.done, self.body, self.again) = (keep, keep, None, None);
         let known = std::mem::replace(&mut self.garbage, true);
@@ -209,7 +209,7 @@ impl TextStream {
     }
 }
 
-/// Bytes that mean nothing on any line: old senders append a NUL, terminals a carriage return.
+/// Whether the bytes are only padding. Old senders append a NUL, and terminals a carriage return.
 fn is_blank(bytes: &[u8]) -> bool {
     bytes.iter().all(|b| matches!(b, 0 | b'\r' | b'\n' | b' '))
 }

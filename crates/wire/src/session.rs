@@ -1,10 +1,11 @@
-//! One node's end of the wire: messages to bytes and back, in the form that its keys ask for.
-//! Not here: the forms themselves, sockets. The open forms need no memory; the sealed one has what follows (decision 41).
+//! A node's message encoder and decoder, which uses the format that its keys select.
 //!
-//! - **Short beats.** A beat that repeats a word is short once every peer has confirmed that word. So a lost frame never makes
-//!   later ones unreadable.
-//! - **Freshness.** "I hear you" counts only from a sender that has echoed the life which this node drew. Without the echo the
-//!   core still hears a living peer, as over a link that works one way, but gets no confirmation from it.
+//! The plaintext formats are stateless. The encrypted format keeps state for two features (decision 41):
+//!
+//! - **Short heartbeats.** An unchanged heartbeat is abbreviated once every peer has acknowledged its template (its
+//!   content without sequence numbers). So a lost frame never makes later ones unreadable.
+//! - **Replay protection.** An acknowledgement counts only if its sender has echoed this node's random session ID.
+//!   Without the echo, the core sees a live peer that acknowledges nothing, as on a one-way link.
 
 mod hearing;
 mod speaking;
@@ -26,44 +27,46 @@ use speaking::{Said, Word};
 use systole_core::observer::Remarks;
 use systole_core::{Message, NodeName};
 
-/// The frames of a life stay below this number. At a thousand a second that takes 17 years.
+/// The limit of a session's regular frame numbers. At a thousand frames a second it is reached after 17 years.
 const POSTHUMOUS: u64 = sealed::NUMBERS / 2;
 
-/// A message that was read.
+/// A received and authenticated message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heard {
     pub message: Message,
     pub remarks: Option<Remarks>,
-    /// A short beat that follows its sender's last frame, or is a copy of that: nothing has changed, and nothing was lost.
+    /// Whether this is a short heartbeat that follows or duplicates the sender's last frame, so nothing has changed or
+    /// been lost.
     pub steady: bool,
 }
 
-/// One message for each kind of link.
+/// A message encoded for network and serial links.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
     pub datagram: Vec<u8>,
-    /// Empty unless it was asked for.
+    /// The encoding for serial links. Empty unless requested.
     pub line: Vec<u8>,
-    /// A short beat: nothing has changed, and every peer answers.
+    /// Whether this is a short heartbeat, which means that nothing has changed and every peer acknowledges.
     pub steady: bool,
 }
 
+/// The encoding and decoding state of one node for all its peers.
 #[derive(Debug)]
 pub struct Session {
     keys: Keys,
     ciphers: Ciphers,
     me: NodeName,
-    /// That of the last frame sealed.
+    /// The header of the last encrypted frame.
     header: Header,
     said: Said,
     word: Option<Word>,
-    /// The number of the newest word.
+    /// The number of the current heartbeat template.
     words: u64,
     peers: Vec<Peer>,
 }
 
 impl Session {
-    /// `life` must be drawn at random for each session: the keys of its frames are derived from it.
+    /// Starts a session. `life` is the session ID; it must be random, because the encryption keys are derived from it.
     pub fn new(keys: Keys, me: &NodeName, nodes: &[NodeName], life: u64) -> Session {
         let peers = nodes.iter().filter(|node| *node != me).map(Peer::new).collect();
         let header = Header { sender: sealed::sender(me), life, number: 0 };
@@ -71,25 +74,28 @@ impl Session {
         Session { keys, ciphers, me: me.clone(), header, said, word: None, words: 0, peers }
     }
 
-    /// The same life, for its last words after it has ended. Each process gets numbers of its own, which the life never reached.
+    /// Resumes a dead heart process's session in order to send its final messages. Each process gets its own range of
+    /// frame numbers, so no nonce is reused.
     #[must_use]
     pub fn posthumous(self, process: u32) -> Session {
         let number = POSTHUMOUS | (u64::from(process) << 7);
         Session { header: Header { number, ..self.header }, words: number, ..self }
     }
 
-    /// Goes on under another random `life`, and so under other keys. A process that was restored from a memory snapshot would
-    /// otherwise use its nonces a second time.
+    /// Switches to a new random session ID, and so to new encryption keys. A process restored from a memory snapshot
+    /// would otherwise reuse its nonces.
     pub fn begin_life(&mut self, life: u64) {
         self.header = Header { life, number: 0, ..self.header };
         (self.word, self.words) = (None, 0);
         self.peers.iter_mut().for_each(|peer| peer.confirmed = None);
     }
 
+    /// The current session ID.
     pub fn life(&self) -> u64 {
         self.header.life
     }
 
+    /// The keys in use.
     pub fn keys(&self) -> &Keys {
         &self.keys
     }
@@ -98,15 +104,15 @@ impl Session {
         self.keys.active().1 == Method::Sealed
     }
 
-    /// Numbers and words go on under other keys, so a change costs no frame.
+    /// Replaces the keys. Frame numbers and templates carry over, so a rotation loses no frame.
     pub fn use_keys(&mut self, keys: Keys) {
         (self.keys, self.ciphers) = (keys, Ciphers::default());
     }
 
-    /// `line`: a serial link wants it too.
+    /// Encodes a message as a datagram, and also for serial links if `line` is set.
     ///
     /// # Errors
-    /// A receiver would have to refuse the message.
+    /// Fails if a receiver would reject the message, or the frame counter is exhausted.
     pub fn write(
         &mut self,
         message: &Message,
@@ -135,11 +141,11 @@ impl Session {
         Ok(Written { datagram, line, steady: matches!(content, Content::Short { .. }) })
     }
 
-    /// Nothing for a true frame that has nothing to say here: a short beat of an unknown word, or an unnumbered message that is
-    /// not fresh.
+    /// Decodes a datagram. Returns `None` for an authentic frame that cannot be used: a short heartbeat with an unknown
+    /// template, or an unsequenced message that may be a replay.
     ///
     /// # Errors
-    /// Why it is refused.
+    /// Returns the reason why the frame is rejected.
     pub fn read_datagram(&mut self, bytes: &[u8]) -> Result<Option<Heard>, Reject> {
         if sealed::is_sealed(bytes) { self.hear(bytes) } else { heard(decode_datagram(bytes, &self.keys)?).map(Some) }
     }

@@ -1,5 +1,5 @@
-//! The text form: serial lines, and datagrams of old versions.
-//! Not here: finding frames in a stream of bytes (serial.rs).
+//! The text format, used on serial links and in the datagrams of old Heartbeat versions. See serial.rs for finding
+//! frames in a stream.
 
 use crate::frame::{AUTH, FRAME_MAX, Frame, NEWLINE_SUBSTITUTE, Value};
 use crate::keys::{Keys, Signature};
@@ -14,7 +14,7 @@ const SIGNATURE: &[u8] = b"auth=";
 /// Decodes exactly one frame in text form.
 ///
 /// # Errors
-/// [`Reject`]; no line but the last is looked at, and nothing allocated, before the digest has matched.
+/// Returns a [`Reject`]. Until the digest matches, only the signature line is parsed and nothing is allocated.
 pub fn decode_text(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     if bytes.is_empty() {
         return Err(Reject::Empty);
@@ -26,7 +26,7 @@ pub fn decode_text(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject>
     decode_body(rest.strip_suffix(END).ok_or(Reject::Cut)?, keys)
 }
 
-/// Decodes what stands between the markers.
+/// Decodes the bytes between the start and end markers.
 pub(crate) fn decode_body(body: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
     let (lines, last) = split_last_line(body).ok_or(Reject::NoSignature)?;
     let signature = last.strip_prefix(SIGNATURE).ok_or(Reject::NoSignature)?;
@@ -43,7 +43,7 @@ fn split_last_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
     body.split_at_checked(at)
 }
 
-/// `["(1)"] NAME "=" VALUE "\n"`, again and again. Strict: what Heartbeat itself would write, and nothing else.
+/// Parses a sequence of `["(1)"] NAME "=" VALUE "\n"`. Accepts only what Heartbeat itself would write.
 fn parse_lines(mut lines: &[u8]) -> Result<Frame, Reject> {
     let mut frame = Frame::new();
     while !lines.is_empty() {
@@ -70,7 +70,7 @@ fn parse_lines(mut lines: &[u8]) -> Result<Frame, Reject> {
     Ok(frame)
 }
 
-/// The lines of a frame without markers and without the signature: what the inner digest covers (4.2).
+/// Renders a frame without markers and signature. These are the bytes that the inner digest covers.
 pub(crate) fn render(frame: &Frame) -> Vec<u8> {
     let mut out = Vec::with_capacity(frame.weight());
     for (line, binary) in frame.lines() {
@@ -90,7 +90,7 @@ pub(crate) fn render(frame: &Frame) -> Vec<u8> {
     out
 }
 
-/// An identity goes through the stack.
+/// Appends base64, without allocating for values up to the size of a UUID.
 fn put_base64(out: &mut Vec<u8>, value: &[u8]) {
     let mut text = [0; 24];
     match STANDARD.encode_slice(value, &mut text) {
@@ -99,7 +99,7 @@ fn put_base64(out: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// How long a frame is in text form, beyond one without any field. That costs no digest.
+/// The size of the frame's fields in the text format, computed without encoding or signing.
 pub fn text_weight(frame: &Frame) -> usize {
     let line = |(line, binary): (&[u8], Option<usize>)| {
         let grown = binary.map_or(0, |name| {
@@ -117,7 +117,7 @@ pub fn encode_text(frame: &Frame, keys: &Keys) -> Vec<u8> {
     close(&lines, &keys.sign(&lines))
 }
 
-/// Lines with markers and signature around them.
+/// Adds the markers and the signature to rendered lines.
 pub(crate) fn close(lines: &[u8], signature: &Signature) -> Vec<u8> {
     [START, lines, SIGNATURE, signature.as_bytes(), b"\n", END].concat()
 }

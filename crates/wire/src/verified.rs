@@ -1,5 +1,4 @@
-//! The type that says "the digest of this was checked".
-//! Not here: the checking (keys.rs). Nothing outside this crate can make a [`Verified`].
+//! A wrapper for values whose digest has been checked. Only this crate can create a [`Verified`].
 
 use crate::auth::Method;
 use serde::Serialize;
@@ -16,10 +15,10 @@ pub enum Form {
     Sealed,
 }
 
-/// What vouches for a value.
+/// How a value was authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct Proof {
-    /// Form in which it arrived.
+    /// The format in which the frame arrived.
     pub form: Form,
     /// Method whose digest matched. [`Method::Crc`] proves only that the bytes are whole, not who sent them.
     pub method: Method,
@@ -27,7 +26,7 @@ pub struct Proof {
     pub key: u8,
 }
 
-/// A value from the wire whose digest matched before anything in it was parsed.
+/// A received value whose digest was verified before it was parsed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified<T> {
     value: T,
@@ -39,12 +38,12 @@ impl<T> Verified<T> {
         Verified { value, proof }
     }
 
-    /// Turns the value into another one that follows from it alone.
+    /// Converts the value and keeps the proof. The result must be derived from the value alone.
     pub(crate) fn try_map<U, E>(self, f: impl FnOnce(T) -> Result<U, E>) -> Result<Verified<U>, E> {
         Ok(Verified { value: f(self.value)?, proof: self.proof })
     }
 
-    /// The value.
+    /// Borrows the verified value.
     pub fn get(&self) -> &T {
         &self.value
     }
@@ -54,7 +53,7 @@ impl<T> Verified<T> {
         self.value
     }
 
-    /// How it was verified.
+    /// How the value was authenticated.
     pub fn proof(&self) -> Proof {
         self.proof
     }

@@ -1,4 +1,4 @@
-//! The digests of `tests/vectors/digests.json`, which the original computed.
+//! Checks the digests against `tests/vectors/digests.json`, which Heartbeat computed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::*;

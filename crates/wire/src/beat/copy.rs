@@ -1,6 +1,7 @@
-//! How the word about a copy is spelled: `c=COPY/NUMBER/RIGHT/ASKS/COMPLETE`. RIGHT is `a` and the seat that may go on alone; or
-//! for both its arbiter: `n` nobody, `f` the fence, `s` silence, `w` and the mark of a witness.
-//! Not here: what it means (systole-core).
+//! Encodes the write grant state of a replica: `c=COPY/NUMBER/RIGHT/ASKS/COMPLETE`.
+//!
+//! RIGHT is `a` and the index of the node that has the grant. If neither has it, RIGHT names the arbiter: `n` for none,
+//! `f` for a fence device, `s` for a timeout, or `w` and the identity of a witness.
 
 use super::{Parts, eight_digits, flag, hex, letter, of_letter, push_digits, push_hex};
 use systole_core::GroupId;

@@ -1,5 +1,4 @@
-//! The field `sy_data` of a heartbeat: one word for each replica, `COPY/FLAGS/IDENTITY/TIMELINE/OFFSET/DETAIL`.
-//! Not here: the meaning of a report (systole-core).
+//! The field `sy_data` of a heartbeat: one item for each replica, `COPY/FLAGS/IDENTITY/TIMELINE/OFFSET/DETAIL`.
 //!
 //! FLAGS has 1 for a primary, 2 once the script has answered, 4 for an origin, and 8 for a follower.
 //! DETAIL is a letter for its kind, then free text.
@@ -45,7 +44,7 @@ fn encode_one(report: &ReplicaReport) -> String {
     out
 }
 
-/// Skips a malformed word, so that the output of a script can never cost a heartbeat.
+/// Decodes the reports. Malformed ones are skipped, so that a script's output can never invalidate a heartbeat.
 pub(crate) fn decode(text: &str) -> Vec<ReplicaReport> {
     text.split(' ').take(CLAIMS_MAX).filter_map(decode_one).collect()
 }

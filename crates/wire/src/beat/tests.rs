@@ -1,4 +1,4 @@
-//! How a beat is spelled, what is skipped of later versions, and what is refused.
+//! Tests of the heartbeat encoding, its forward compatibility, and the rejection of malformed input.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -41,7 +41,7 @@ fn a_later_version_is_understood_as_far_as_it_goes() {
     let beat = decode(later).unwrap();
     assert_eq!((beat.version, beat.hears.len(), beat.claims.len()), (8, 1, 1));
     assert_eq!(beat.claims[0].to, None);
-    // The same words in the versions known here are an error of the sender.
+    // In a known version, the same unknown items are an error.
     for word in ["q=anything", "h=beta/1/2/new", "g=a1b2c3d4/r/5/f//new", "g=a1b2c3d4/r/5/f/beta/new", "zz="] {
         decode(&format!("8 d=0a2b3c4d {word}")).unwrap();
         for version in [1, 2, 3, 4] {

@@ -1,10 +1,14 @@
-//! How a vote is spelled: `v=THIRD/NUMBER/FLAGS/MISSES/MOTION/OUT/SPARES/BACKS/MARK/NEWEST`. FLAGS has 1 for `reaches`, 2 for `asks` and 4 for `missed`;
-//! MOTION is a letter for its cause and a seat. MOTION, OUT, SPARES, MARK and NEWEST are empty where there is none.
+//! Encodes a quorum vote: `v=THIRD/NUMBER/FLAGS/MISSES/MOTION/OUT/SPARES/BACKS/MARK/NEWEST`.
 //!
-//! MISSES has a bit for each seat. Earlier versions refuse other FLAGS but ignore the bits of unused seats, so these carry 0x80 for
-//! `extended`, 0x40 for `isolated` and 0x20 for `disk_failed`. The value 0xff, which `systole witness test` sends, carries no flags.
-//! Version 7 appends `/NAME/VALUE/ANSWERED/PASSED`: the challenge and the response, each with two empty parts where there is none.
-//! Not here: what a vote means (systole-core).
+//! FLAGS has 1 for `reaches`, 2 for `asks` and 4 for `missed`. MOTION is a letter for its cause and a node index.
+//! MOTION, OUT, SPARES, MARK and NEWEST are empty when absent.
+//!
+//! MISSES has a bit for each node. Earlier versions reject unknown FLAGS but ignore unused bits here, so these carry
+//! 0x80 for `extended`, 0x40 for `isolated` and 0x20 for `disk_failed`. The value 0xff, which `systole witness test`
+//! sends, carries no flags.
+//!
+//! Version 7 appends `/NAME/VALUE/ANSWERED/PASSED`: the challenge and the response, each with two empty parts when
+//! absent.
 
 use super::{Parts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
 use systole_core::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
@@ -86,7 +90,7 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
     (version > BEAT_VERSION || parts.next().is_none()).then_some(vote)
 }
 
-/// Two parts that are both empty, or both understood.
+/// Parses two parts that must be both empty or both valid.
 fn pair<A, B>(
     parts: &mut Parts<'_>,
     first: fn(&str) -> Option<A>,
@@ -103,7 +107,7 @@ fn small<T: TryFrom<u64>>(text: &str) -> Option<T> {
     T::try_from(hex(text)?).ok()
 }
 
-/// Nothing for a part that is neither empty nor understood.
+/// Parses a part that may be empty. Returns `Some(None)` if it is empty, and `None` if it is invalid.
 fn optional<T>(text: &str, read: impl Fn(&str) -> Option<T>) -> Option<Option<T>> {
     if text.is_empty() { Some(None) } else { read(text).map(Some) }
 }

@@ -1,4 +1,4 @@
-//! What a frame refuses to hold.
+//! Tests of the limits on a frame's fields.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Which sets of keys are refused, which key checks what, and that nothing of them is shown.
+//! Tests of key validation, key selection, and the redaction of secrets.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -23,7 +23,7 @@ fn the_key_that_the_frame_names_checks_it() {
     let both = [sha1(1, "old"), sha1(15, "new")];
     let old = Keys::new(1, both.clone()).unwrap();
     let new = Keys::new(15, both).unwrap();
-    // Each signs with another key, and both understand each other: a rotation in the middle.
+    // In the middle of a rotation, the nodes sign with different keys and still accept each other.
     for (signer, checker, index) in [(&old, &new, 1), (&new, &old, 15)] {
         let proof = checker.check(Form::Net, signer.sign(b"data").as_bytes(), b"data").unwrap();
         assert_eq!((proof.key, proof.method), (index, Method::Sha1));
@@ -46,10 +46,10 @@ fn a_crc_beside_a_key_with_a_secret_is_refused_unless_it_is_accepted_in_so_many_
         assert!(Reject::WeakKey(2).is_unauthenticated());
         let open = keys.clone().accept(2).unwrap();
         assert_eq!(open.check(Form::Net, &keyless, b"data").unwrap().method, Method::Crc);
-        // The key that signs is as good as before, and what it guards is not opened by another number.
+        // The signing key still works, and an undefined key cannot be accepted.
         assert!(open.check(Form::Net, open.sign(b"data").as_bytes(), b"data").is_ok());
         assert_eq!(keys.accept(3).unwrap_err(), KeysError::NoAccepted(3));
-        // While crc signs, a key that is there for the next step is accepted already.
+        // While crc signs, a stronger key is already accepted.
         let before = Keys::new(2, [active.clone(), crc.clone()]).unwrap();
         let signed = Keys::new(1, [active]).unwrap().sign(b"data").as_bytes().to_vec();
         assert!(before.check(Form::Net, &signed, b"data").is_ok());
@@ -81,6 +81,6 @@ fn signatures_have_one_spelling() {
 fn keys_do_not_show_their_secrets() {
     let shown = format!("{:?}", Keys::new(3, [sha1(3, "hunter2")]).unwrap());
     assert!(shown.contains("Sha1") && !shown.contains("hunter2"), "{shown}");
-    // The bytes as numbers neither.
+    // The secret must not appear as a list of byte values either.
     assert!(!shown.contains("104, 117"), "{shown}");
 }

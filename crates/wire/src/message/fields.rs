@@ -1,5 +1,4 @@
-//! Fields by name, as the types that they carry.
-//! Not here: which message needs which.
+//! Typed access to the fields of a frame.
 
 use super::{NODES_MAX, TEXT_MAX, is_clean};
 use crate::frame::{Frame, Value};
@@ -8,7 +7,7 @@ use systole_core::{NodeName, Uuid};
 
 type Name = &'static str;
 
-/// Looks into a frame; every error names the field and never its content.
+/// A reader for a frame's fields. Errors name the field but never quote its content.
 pub(super) struct Fields<'a>(pub &'a Frame);
 
 impl<'a> Fields<'a> {
@@ -66,7 +65,7 @@ impl<'a> Fields<'a> {
             Some(Value::Text(bytes)) if !bytes.is_empty() && bytes.len() <= TEXT_MAX => bytes,
             Some(_) => return Err(Reject::BadValue(name)),
         };
-        // Digits only: no sign, which Rust's own reader would take.
+        // Accept digits only. `from_str_radix` would also accept a sign.
         let add = |number: u64, byte: &u8| {
             let digit = char::from(*byte).to_digit(radix)?;
             number.checked_mul(u64::from(radix))?.checked_add(u64::from(digit))
@@ -83,7 +82,7 @@ impl<'a> Fields<'a> {
         self.node_if(name)?.ok_or(Reject::Missing(name))
     }
 
-    /// Names separated by blanks, with a blank at the end when Heartbeat writes it.
+    /// Reads space-separated node names. Heartbeat adds a trailing space.
     pub fn nodes_if(&self, name: Name) -> Result<Vec<NodeName>, Reject> {
         let text = self.any_text_if(name)?.unwrap_or_default();
         let mut nodes = Vec::new();

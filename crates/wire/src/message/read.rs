@@ -1,5 +1,4 @@
-//! A frame's fields as a message.
-//! Not here: how single fields are read (fields.rs).
+//! Builds a message from the fields of a frame.
 
 use super::fields::Fields;
 use super::{IPFAIL, Stamp};
@@ -14,7 +13,7 @@ pub(super) fn read(frame: &Frame) -> Result<(Message, Stamp), Reject> {
     let kind = fields.text("t")?;
     let from = fields.node("src")?;
     let stamp = read_stamp(&fields)?;
-    // `seq` is there unless the type says otherwise; only the beats of ping nodes have no life.
+    // Only `NS_` types lack a sequence number, and only the status of a ping node lacks a generation.
     let sequence = if kind.starts_with("NS_") { None } else { Some(Sequence(fields.hex("seq")?)) };
     let generation = fields.hex_if("hg")?.map(Generation);
     if generation.is_none() && kind != "NS_st" {
@@ -105,7 +104,7 @@ fn read_body(kind: &str, fields: &Fields) -> Result<Body, Reject> {
     })
 }
 
-/// Any client program may use these words; only ipfail's are meant.
+/// Whether the message is addressed to ipfail. Other Heartbeat clients may use the same message types.
 fn is_ipfail(fields: &Fields) -> Result<bool, Reject> {
     Ok(fields.text_if("to_id")? == Some(IPFAIL))
 }
@@ -131,7 +130,7 @@ fn read_hold(fields: &Fields) -> Result<Hold, Reject> {
     }
 }
 
-/// `failback` has no meaning in `hb_takeover`; a real node goes standby with everything then.
+/// Reads the groups of an `hb_takeover`. Heartbeat treats `failback` as `all` here.
 fn read_takeover(fields: &Fields) -> Result<Hold, Reject> {
     if fields.text_if("rsc_hold")? == Some("failback") { Ok(Hold::All) } else { read_hold(fields) }
 }

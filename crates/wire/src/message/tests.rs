@@ -1,4 +1,4 @@
-//! Messages that no capture holds: what is missing, wrong, or only ours.
+//! Tests of messages that the captures lack: incomplete, invalid or specific to Systole.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -137,7 +137,7 @@ fn our_beat(claims: u32) -> (Message, Stamp) {
 fn our_beat_with_two_groups_fits_a_serial_line() {
     let (message, stamp) = our_beat(2);
     let bytes = encode_text(&encode(&message, &stamp).unwrap(), &keys());
-    // 19200 baud carry 1920 bytes a second; the tutorial beats every two.
+    // 19200 baud is 1920 bytes a second, and the tutorial sends a heartbeat every two seconds.
     assert!(bytes.len() < 320, "{} bytes", bytes.len());
     assert!(bytes.is_ascii(), "serial lines strip the eighth bit");
 }

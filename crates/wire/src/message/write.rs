@@ -1,5 +1,4 @@
-//! A message as fields, in the order in which Heartbeat writes them.
-//! Not here: bytes.
+//! Converts a message to fields, in the order in which Heartbeat writes them.
 
 use super::{EncodeError, IPFAIL, NODES_MAX, Stamp, is_clean};
 use crate::beat;
@@ -36,7 +35,7 @@ pub(super) fn write(message: &Message, stamp: &Stamp) -> Result<Frame, EncodeErr
     Ok(out.0)
 }
 
-/// The type on the wire.
+/// The value of the message type field, `t`.
 fn kind(body: &Body) -> &str {
     match body {
         Body::Status { .. } => "status",
@@ -64,7 +63,7 @@ fn kind(body: &Body) -> &str {
     }
 }
 
-/// The type, the addressee and the fields of the type. Two types have the addressee in an odd place.
+/// Writes the type, the destination and the type's own fields. Two types have the destination in an unusual position.
 fn write_body(out: &mut Writer, kind: &str, body: &Body, dest: Option<&NodeName>) -> Result<(), EncodeError> {
     if let Body::RepNodes { .. } = body {
         out.node_if("dest", dest)?;
@@ -88,7 +87,7 @@ fn write_body(out: &mut Writer, kind: &str, body: &Body, dest: Option<&NodeName>
             beat.as_ref().map_or(Ok(()), |beat| out.beat(beat))
         }
         Body::Ack { sequence } => out.hex("ackseq", sequence.0),
-        // Decimal here, hex everywhere else.
+        // Heartbeat expects decimal sequence numbers in this message only.
         Body::Rexmit { first, last } => {
             out.decimal("firstseq", first.0)?;
             out.decimal("lastseq", last.0)
@@ -137,7 +136,7 @@ impl Writer {
         self.put(name, text)
     }
 
-    /// Text that is clean by construction, of any length.
+    /// Writes text without validation, for values that are known to be safe.
     fn put(&mut self, name: Name, text: &str) -> Result<(), EncodeError> {
         Ok(self.0.push(name, Value::Text(text.as_bytes()))?)
     }
@@ -149,7 +148,7 @@ impl Writer {
         self.text("cs", if online { "online" } else { "offline" })
     }
 
-    /// From the program ipfail to the program ipfail, as its connection to the daemon writes it.
+    /// Writes the client fields of a message between two ipfail instances, as Heartbeat's client API does.
     fn ipfail(&mut self, count: Option<u64>) -> Result<(), EncodeError> {
         if let Some(count) = count {
             self.decimal("num_ping", count)?;
@@ -159,7 +158,7 @@ impl Writer {
         self.text("client_gen", "0")
     }
 
-    /// Which part is meant, with the text of an answer and how many parts there are.
+    /// Writes which part of a configuration is requested. A response adds the number of parts and the text.
     fn part(&mut self, number: u64, part: u16, answer: Option<(u16, &String)>) -> Result<(), EncodeError> {
         self.hex("number", number)?;
         self.hex("part", u64::from(part))?;
@@ -198,7 +197,7 @@ impl Writer {
         uuid.map_or(Ok(()), |uuid| Ok(self.0.push(name, Value::Binary(&uuid.0))?))
     }
 
-    /// Names with a blank behind each; an empty list is a single blank.
+    /// Writes node names, each followed by a space. An empty list is a single space.
     fn nodes(&mut self, name: Name, nodes: &[NodeName]) -> Result<(), EncodeError> {
         if nodes.len() > NODES_MAX {
             return Err(EncodeError::TooMany);
@@ -210,7 +209,7 @@ impl Writer {
         self.put(name, &list)
     }
 
-    /// Daemons say `rtype` and `isstable`, scripts neither.
+    /// Writes a resource report. Heartbeat's daemon includes `rtype` and `isstable`; its scripts omit both.
     fn resource(
         &mut self,
         hold: Hold,

@@ -1,4 +1,4 @@
-//! Malformed netstrings, correctly signed: what a holder of the key could send wrong.
+//! Tests of netstring frames that are correctly signed but malformed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -78,7 +78,7 @@ fn the_signature_is_the_last_thing_and_there_is_one() {
         let bytes = [&good, tail].concat();
         assert_eq!(decode_net(&bytes, &keys()).unwrap_err(), Reject::BadSignature, "{}", tail.escape_ascii());
     }
-    // Too much behind the end marker for any signature: then it is no end.
+    // An end marker is not recognised if more than a signature's length follows it.
     let twice = [&good[..], b"3:1 0,"].concat();
     assert_eq!(decode_net(&twice, &keys()).unwrap_err(), Reject::Cut);
     assert_eq!(decode_net(b"###\n", &keys()).unwrap_err(), Reject::Cut);
@@ -90,7 +90,7 @@ fn the_signature_is_the_last_thing_and_there_is_one() {
 fn the_end_marker_may_stand_within_a_value() {
     let mut frame = Frame::new();
     frame.push("b", Value::Binary(b"%%%\n43:1 0,%%%\n")).unwrap();
-    // A crc is short: its window reaches well into the value.
+    // A crc signature is short, so the search for the end marker reaches into the value.
     for keys in [keys(), Keys::new(1, [(1, Method::Crc, Vec::new())]).unwrap()] {
         let again = decode_net(&encode_net_bare(&frame, &keys), &keys).unwrap();
         assert_eq!(again.get(), &frame);
@@ -104,7 +104,7 @@ fn more_than_64_kib_is_refused_unread() {
 }
 
 proptest::proptest! {
-    /// A sender with the key can sign anything. What is taken has one spelling only.
+    /// A sender with the key can sign anything, but only canonical encodings are accepted.
     #[test]
     fn signed_nonsense_is_refused_or_comes_back_byte_for_byte(pieces in proptest::collection::vec(
         proptest::sample::select(vec![

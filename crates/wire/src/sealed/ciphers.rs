@@ -1,23 +1,22 @@
-//! The derived keys of the lives that spoke last. Deriving one costs more than opening a short beat with it.
-//! Not here: what is sealed with them (sealed.rs).
+//! Caches the derived keys of recent sessions. Deriving a key costs more than decrypting a short heartbeat.
 
 use super::Header;
 use crate::keys::Keys;
 use crate::reject::Reject;
 use chacha20poly1305::{ChaCha20Poly1305, KeyInit};
 
-/// Three nodes and a witness, each under two keys while those are changed.
+/// The cache size: three nodes and a witness, each with two keys during a rotation.
 const KEPT: usize = 8;
 
-/// The number of the key, the sender and its life.
+/// The key number, the sender and its session ID.
 type Origin = (u8, u32, u64);
 
-/// Good for one set of [`Keys`]: with other ones it would still open the frames of a key that was taken away.
+/// The cipher cache. It must be discarded when the [`Keys`] change, or a removed key would keep working.
 #[derive(Default)]
 pub(crate) struct Ciphers(Vec<(Origin, ChaCha20Poly1305)>);
 
 impl Ciphers {
-    /// A cipher is kept only when `work` succeeds, so forged frames push out none.
+    /// Runs `work` with the cipher for a header. A cipher is cached only on success, so forged frames evict nothing.
     pub(super) fn with<T>(
         &mut self,
         keys: &Keys,

@@ -1,27 +1,29 @@
-//! What stands inside a sealed frame. Numbers are LEB128: seven bits a byte, the low ones first.
-//! Not here: when a beat may be short, and what an echo proves (session/).
+//! The plaintext of an encrypted frame. Numbers are encoded as LEB128.
+//!
+//! See session.rs for when a heartbeat may be short, and for what an echo proves.
 //!
 //! | content | |
 //! | --- | --- |
-//! | whole | `2 * WORD`, the count of echoes, the echoes, the fields as netstrings |
-//! | short | `2 * WORD + 1`, the number of the beat, a number for each node that is heard |
+//! | whole | `2 * TEMPLATE`, the number of echoes, the echoes, the fields as netstrings |
+//! | short | `2 * TEMPLATE + 1`, the sequence number, an acknowledged sequence number for each peer |
 
 use crate::frame::{Frame, Value};
 use crate::netstring::{parse_fields, put_fields};
 use crate::reject::Reject;
 use systole_core::Sequence;
 
-/// The word of a message that no short beat will refer to.
+/// The template number of a message that no short heartbeat will refer to.
 pub(crate) const NO_WORD: u64 = 0;
-/// The longest number has this many bytes.
+/// The maximum length of a LEB128 number, in bytes.
 const NUMBER_MAX: u32 = 10;
 
-/// A word is all that a beat says except its numbers. Each new word of a life gets the next number.
+/// A full message or a short heartbeat. A template is a heartbeat without its sequence numbers; each session numbers
+/// its templates consecutively.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Content {
-    /// Any message. `echoes` has the drawn life of each node that a beat says it hears, in that order.
+    /// A full message. `echoes` has the session ID of each peer that the heartbeat acknowledges, in the same order.
     Whole { word: u64, echoes: Vec<u64>, frame: Frame },
-    /// A beat that repeats a word.
+    /// A heartbeat that repeats a known template with new sequence numbers.
     Short { word: u64, sequence: Sequence, heard: Vec<Sequence> },
 }
 
@@ -45,7 +47,7 @@ impl Content {
         let (first, second) = (take(&mut bytes)?, take(&mut bytes)?);
         let word = first >> 1;
         if first & 1 == 0 {
-            // A wrong count ends with the bytes.
+            // An excessive count is harmless: reading fails at the end of the input.
             let echoes = (0..second).map(|_| take(&mut bytes)).collect::<Result<_, _>>()?;
             return Ok(Content::Whole { word, echoes, frame: parse_fields(bytes)? });
         }

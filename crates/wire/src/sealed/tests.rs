@@ -1,4 +1,4 @@
-//! One sealed frame by itself: what it hides, and that no byte of it can be changed.
+//! Tests of the confidentiality and integrity of a single encrypted frame.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Both captured streams of a serial line: whole, in pieces, cut, joined, with noise.
+//! Tests with two captured serial streams: complete, fragmented, truncated, joined and with noise.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::*;
@@ -14,7 +14,7 @@ fn keys() -> Keys {
     Keys::new(1, [(1, Method::Sha1, b"TheSha1Secret".to_vec())]).unwrap()
 }
 
-/// Everything a stream gives: frames as bytes, and damage in order. Fed in pieces of `step` bytes.
+/// Feeds the bytes in chunks of `step`, and returns the re-encoded frames and the errors.
 fn read(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Vec<Reject>) {
     let (mut stream, keys) = (TextStream::new(), keys());
     let (mut frames, mut damage) = (Vec::new(), Vec::new());
@@ -31,7 +31,7 @@ fn read(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Vec<Reject>) {
     (frames, damage)
 }
 
-/// Where each whole frame of a clean stream stands, found in another way than the code under test.
+/// The range of each frame in a clean stream, found independently of the code under test.
 fn frames_of(stream: &[u8]) -> Vec<(usize, usize)> {
     let ends: Vec<usize> =
         stream.windows(4).enumerate().filter(|(_, w)| *w == b"<<<\n").map(|(at, _)| at + 4).collect();
@@ -39,7 +39,7 @@ fn frames_of(stream: &[u8]) -> Vec<(usize, usize)> {
     starts.zip(ends.iter().copied()).collect()
 }
 
-/// The frames within the first 2000 bytes and two more: what is left after any damage there.
+/// The frames that start in the first 2000 bytes, which the tests corrupt, plus two that stay intact.
 fn beginning(stream: &[u8]) -> Vec<(usize, usize)> {
     let mut places = frames_of(stream);
     let damaged = places.iter().filter(|(start, _)| *start < 2000).count();
@@ -67,14 +67,14 @@ fn a_stream_joined_anywhere_gives_every_frame_that_is_still_whole() {
         let places = beginning(stream);
         let whole = &stream[..places.last().unwrap().1];
         for cut in 0..2000 {
-            // The reader comes late, in the middle of something.
+            // The reader starts in the middle of the stream.
             let (frames, _) = read(&whole[cut..], 512);
             let late = places.iter().find(|(start, _)| *start >= cut).unwrap().0;
             assert_eq!(frames.concat(), whole[late..], "cut off before {cut}");
             // The writer is cut off and starts again.
             let (frames, damage) = read(&[&whole[..cut], whole].concat(), 512);
             let early = places.iter().rfind(|(_, end)| *end <= cut).map_or(0, |(_, end)| *end);
-            // A lost last newline damages nothing: the end is known by its mark.
+            // Losing only the final newline is harmless, because the end marker is complete.
             let early = if whole[early..cut].ends_with(b"\n<<<") { cut + 1 } else { early };
             assert_eq!(frames.concat(), [&whole[..early], whole].concat(), "joined at {cut}");
             assert!(damage.len() <= 1, "{damage:?} at {cut}");
@@ -92,8 +92,7 @@ fn noise_costs_the_frame_it_hits_and_no_other() {
             let (start, end) = *places.iter().find(|(_, end)| *end > i).unwrap();
             let (frames, damage) = read(&[&whole[..i], noise, &whole[i..]].concat(), 512);
             let frames = frames.concat();
-            // Before and behind the hit frame everything comes; that one itself only if the noise fell between lines
-            // of markers, where it changes nothing that is signed.
+            // All other frames must arrive. The affected frame survives only if the noise misses its signed part.
             let without = [&whole[..start], &whole[end..]].concat();
             assert!(frames == without || frames == whole, "noise {} at {i}", noise.escape_ascii());
             assert!(frames == whole || !damage.is_empty(), "silent loss at {i}");
@@ -127,7 +126,7 @@ fn memory_is_bounded_and_frames_come_again_afterwards() {
                 }
             }
             assert!(damage.contains(&Reject::TooLong), "{damage:?}");
-            assert!(damage.len() < 10, "one report a kind of damage, not one a read: {}", damage.len());
+            assert!(damage.len() < 10, "expected one error per run of corruption, not one per read: {}", damage.len());
             stream.push(&[b"\n", frame].concat());
             let found: Vec<_> = std::iter::from_fn(|| stream.next(&keys)).collect();
             assert!(found.iter().any(Result::is_ok), "{found:?}");

@@ -1,5 +1,6 @@
-//! What is remembered of each peer's sealed frames: its lives, their words, and from when each is fresh.
-//! Not here: whether a message is new, and which life counts. The core decides that as in the open forms.
+//! The receiving side of encrypted frames: each peer's sessions, their heartbeat templates, and their freshness.
+//!
+//! As with the plaintext formats, the core decides whether a message is new and which incarnation is current.
 
 use super::speaking::{hears, hears_mut, numbered};
 use super::{Heard, Session, heard};
@@ -9,25 +10,26 @@ use crate::sealed::{self, Header};
 use crate::verified::Verified;
 use systole_core::{Generation, Hears, Message, NodeName, Sequence};
 
-/// Recordings of earlier lives are true frames too, so the present life is kept beside a few others.
+/// The number of sessions tracked per peer. Replays of old sessions are authentic too, so one is not enough.
 const LIVES_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Peer {
     name: NodeName,
     lives: Vec<Life>,
-    /// The newest message of ours that it has.
+    /// Our latest message that the peer has acknowledged.
     pub(super) confirmed: Option<(Generation, Sequence)>,
 }
 
 #[derive(Debug, Default)]
 struct Life {
     drawn: u64,
-    /// The highest numbers heard: of a message, of a frame, and of a frame with an unnumbered message.
+    /// The highest message number received. `frame` is the highest frame number, and `unnumbered` the highest of an
+    /// unsequenced message.
     newest: Option<(Generation, Sequence)>,
     frame: u64,
     unnumbered: u64,
-    /// The first frame that echoed our life. All later ones were sent after this node started.
+    /// The first frame that echoed our session ID. All later frames were sent after this node started.
     fresh_from: Option<u64>,
     word: Option<(u64, Message)>,
 }
@@ -37,16 +39,20 @@ impl Peer {
         Peer { name: name.clone(), lives: Vec::new(), confirmed: None }
     }
 
-    /// The drawn life that said what the core names. The core chooses, so a recording cannot draw the echo to itself.
+    /// The ID of the session that sent the acknowledged message. The core picks that message, so a replay cannot make
+    /// us echo an old session.
     pub(super) fn life_of(&self, hears: &Hears) -> Option<u64> {
+        if self.name != hears.node {
+            return None;
+        }
         let said = |life: &&Life| {
             life.newest.is_some_and(|(generation, newest)| generation == hears.generation && newest >= hears.sequence)
         };
-        let lives = self.lives.iter().filter(|_| self.name == hears.node).filter(said);
+        let lives = self.lives.iter().filter(said);
         lives.min_by_key(|life| life.newest).map(|life| life.drawn)
     }
 
-    /// Makes room by forgetting the oldest life, so recordings never push out the present one.
+    /// Finds or adds a session. The oldest is evicted, so replays never displace the current one.
     fn life(&mut self, drawn: u64) -> Option<&mut Life> {
         if self.lives.iter().all(|life| life.drawn != drawn) {
             self.lives.sort_by_key(|life| std::cmp::Reverse(life.newest));
@@ -56,7 +62,7 @@ impl Peer {
         self.lives.iter_mut().find(|life| life.drawn == drawn)
     }
 
-    /// The beat that a short one stands for.
+    /// Expands a short heartbeat from its template.
     fn repeated(&self, header: Header, word: u64, sequence: Sequence, heard: &[Sequence]) -> Option<Heard> {
         let life = self.lives.iter().find(|life| life.drawn == header.life)?;
         let (_, beat) = life.word.as_ref().filter(|(known, _)| *known == word)?;
@@ -93,10 +99,10 @@ impl Session {
         Ok(self.weigh(header, heard, word, echoed))
     }
 
-    /// Notes a true frame, and leaves of it what is fresh.
+    /// Records an authentic frame, and removes whatever in it is not proven to be fresh.
     fn weigh(&mut self, header: Header, mut heard: Heard, word: u64, echoed: bool) -> Option<Heard> {
         let (message, seals) = (&mut heard.message, self.seals());
-        // The core tells of strangers and clones.
+        // Pass on messages from unknown senders: the core reports unknown and cloned nodes.
         let Some(peer) = self.peers.iter_mut().find(|peer| peer.name == message.from) else { return Some(heard) };
         let life = peer.life(header.life)?;
         let latest = header.number >= life.frame;
@@ -108,20 +114,20 @@ impl Session {
         if echoed {
             life.fresh_from = Some(life.fresh_from.map_or(header.number, |from| from.min(header.number)));
         }
-        // A node that does not seal has shown no life to echo.
+        // While this node does not encrypt, peers have no session ID to echo.
         let fresh = !seals || life.fresh_from.is_some_and(|from| header.number >= from);
         if message.sequence.is_none() {
-            // The core keeps no count of these, so a copy would be acted on again.
+            // The core cannot detect duplicates of unsequenced messages, so drop them here.
             let new = fresh && header.number > life.unnumbered;
             life.unnumbered = life.unnumbered.max(header.number);
             return new.then_some(heard);
         }
         if !fresh {
-            // It may be a new life, which has no word of ours.
+            // The peer may have restarted and lost our template.
             peer.confirmed = None;
             let unproven = |hears: &&mut Hears| hears.node == self.me && self.said.needs_echo(hears);
             hears_mut(message).iter_mut().filter(unproven).for_each(|hears| hears.sequence = Sequence(0));
-        } else if let Some(named) = hears(message).filter(|_| latest) {
+        } else if latest && let Some(named) = hears(message) {
             let ours = named.iter().find(|hears| hears.node == self.me && self.said.needs_echo(hears));
             peer.confirmed = ours.map(|hears| (hears.generation, hears.sequence));
         }

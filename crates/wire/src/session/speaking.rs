@@ -1,5 +1,4 @@
-//! Which content a sealed frame gets: a short beat where every peer is known to have its word, else the whole message.
-//! Not here: how peers confirm (hearing.rs).
+//! The sending side of encrypted frames: a short heartbeat if every peer has its template, otherwise the full message.
 
 use super::Session;
 use crate::frame::Frame;
@@ -8,16 +7,16 @@ use crate::sealed::content::{Content, NO_WORD};
 use std::sync::Arc;
 use systole_core::{Body, Generation, Hears, Message, Sequence};
 
-/// A peer that has confirmed none of the last few messages may have been restarted, and have lost the word.
+/// Send full heartbeats after this many unacknowledged messages: the peer may have restarted and lost the template.
 const UNCONFIRMED_MAX: u64 = 4;
 
 type Number = (Generation, Sequence);
 
-/// How far this node has spoken.
+/// The latest message numbers that this node has sent.
 #[derive(Debug, Default)]
 pub(super) struct Said {
     newest: Option<Number>,
-    /// The newest one that went in an open form. A peer heard it without our life, so it cannot echo that.
+    /// The latest message sent in plaintext. It carried no session ID, so its acknowledgement needs no echo.
     open: Option<Number>,
 }
 
@@ -29,7 +28,7 @@ impl Said {
         }
     }
 
-    /// Would the core take this for the confirmation of a sealed message?
+    /// Whether this acknowledges one of our encrypted messages, and so is valid only with an echo.
     pub(super) fn needs_echo(&self, hears: &Hears) -> bool {
         let named = Some((hears.generation, hears.sequence));
         self.newest.is_some_and(|(generation, _)| generation == hears.generation)
@@ -38,17 +37,17 @@ impl Said {
     }
 }
 
-/// What the newest beats say.
+/// The template of the current heartbeats, which short heartbeats refer to.
 #[derive(Debug)]
 pub(super) struct Word {
-    /// The first beat that said it.
+    /// The first heartbeat with this content.
     first: Number,
-    /// With all its numbers zero.
+    /// The heartbeat with all sequence numbers set to zero.
     beat: Message,
     echoes: Vec<u64>,
 }
 
-/// Whom a beat hears; nothing for any other message.
+/// The acknowledgements in a heartbeat. `None` for any other message.
 pub(super) fn hears(message: &Message) -> Option<&[Hears]> {
     let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
     Some(&beat.hears)
@@ -59,7 +58,7 @@ pub(super) fn hears_mut(message: &mut Message) -> &mut [Hears] {
     &mut Arc::make_mut(beat).hears
 }
 
-/// The same beat with other numbers.
+/// Copies a heartbeat with new sequence numbers.
 pub(super) fn numbered(beat: &Message, sequence: Sequence, heard: impl Iterator<Item = Sequence>) -> Message {
     let mut beat = Message { sequence: Some(sequence), ..beat.clone() };
     hears_mut(&mut beat).iter_mut().zip(heard).for_each(|(hears, number)| hears.sequence = number);
@@ -67,7 +66,8 @@ pub(super) fn numbered(beat: &Message, sequence: Sequence, heard: impl Iterator<
 }
 
 impl Session {
-    /// `bare`: no remarks have to go with it.
+    /// Chooses between a full message and a short heartbeat. `bare` means that there is no informational field to
+    /// attach.
     pub(super) fn content(
         &mut self,
         message: &Message,

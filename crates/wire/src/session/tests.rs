@@ -1,4 +1,5 @@
-//! Two sessions with beats as a core says them: what arrives is what was said, unless it is a confirmation that is not fresh.
+//! Tests of two communicating sessions. Messages must arrive unchanged, except for acknowledgements that may be
+//! replays.
 #![allow(clippy::unwrap_used)]
 
 use super::speaking::hears;
@@ -13,12 +14,12 @@ fn keys(active: u8) -> Keys {
     Keys::new(active, both).unwrap().accept(2).unwrap()
 }
 
-/// A session, and as much of a core as names the newest beat heard.
+/// A session with a minimal core that acknowledges the latest heartbeat.
 struct Node {
     session: Session,
     last: Message,
     heard: Option<Hears>,
-    /// Stands for all that a beat says.
+    /// A stand-in for the content of a heartbeat.
     says: u32,
 }
 
@@ -75,7 +76,7 @@ impl Node {
     }
 }
 
-/// Rounds of beats that all arrive as they were said. Gives the frames of the first node.
+/// Exchanges heartbeats and checks that each arrives unchanged. Returns the first node's frames.
 fn talk(one: &mut Node, other: &mut Node, rounds: usize) -> Vec<Written> {
     let round = |_| {
         let written = one.beat();
@@ -112,7 +113,7 @@ fn a_change_is_said_whole_until_it_is_confirmed() {
     let (mut alpha, mut beta) = pair();
     alpha.says = 7;
     for _ in 0..3 {
-        assert!(!alpha.beat().steady, "and lost");
+        assert!(!alpha.beat().steady, "an unacknowledged change must be sent in full");
         alpha.hear(&beta.beat());
     }
     assert_eq!(talk(&mut alpha, &mut beta, 2).iter().map(|beat| beat.steady).collect::<Vec<_>>(), [false, true]);
@@ -125,7 +126,7 @@ fn a_restarted_peer_gets_the_word_at_once_and_one_that_is_not_heard_soon() {
     let unheard: Vec<bool> = (0..6).map(|_| beta.hear(&alpha.beat()).is_some()).collect();
     assert_eq!(unheard, [false, false, false, false, true, true]);
     let (mut alpha, _) = pair();
-    // As a core that does not believe the new life yet.
+    // Bypass `hear`, like a core that has not yet accepted the new incarnation.
     alpha.session.read_datagram(&Node::start("beta", 2, 0xb2).beat().datagram).unwrap();
     assert!(!alpha.beat().steady);
 }
@@ -136,13 +137,13 @@ fn a_recording_confirms_nothing_to_a_life_that_repeats_its_numbers() {
     alpha.says = 7;
     let recording = [alpha.beat(), alpha.aside()];
     let named = confirms(beta.hear(&recording[0]));
-    // Its disk and its clock went back, and it drew the same first number.
+    // Restart beta with the same generation and sequence numbers, as after a rollback of its disk and clock.
     let mut again = Node::start("beta", 1, 0xb2);
     (0..10).for_each(|_| drop(again.beat()));
     assert!(named > Some(Sequence(1 << 29)) && named < again.last.sequence);
     assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
     assert_eq!(again.hear(&recording[1]), None);
-    // The living peer is believed, and that makes its recording no fresher.
+    // Contact with the live peer must not make the replayed frame count.
     talk(&mut again, &mut alpha, 2);
     assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
 }
@@ -211,7 +212,8 @@ fn a_key_that_was_replaced_under_its_number_neither_opens_nor_seals() {
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
 
-    /// Who beats, whether that is news, whether it arrives, and which earlier frame comes late.
+    /// Each turn picks the sender, whether its heartbeat changes, whether it arrives, and an earlier frame to deliver
+    /// late.
     #[test]
     fn under_loss_and_delay_every_newest_beat_that_arrives_is_read(turns: Vec<(bool, u8, bool, prop::sample::Index)>) {
         let mut nodes: [Node; 2] = pair().into();

@@ -1,4 +1,4 @@
-//! Malformed lines, correctly signed, and the ways in which a text frame can be cut.
+//! Tests of text frames that are truncated, or correctly signed but malformed.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -60,7 +60,7 @@ fn old_senders_append_one_nul_to_a_datagram() {
 }
 
 proptest::proptest! {
-    /// A sender with the key can sign anything. What is taken has one spelling only.
+    /// A sender with the key can sign anything, but only canonical encodings are accepted.
     #[test]
     fn signed_nonsense_is_refused_or_comes_back_byte_for_byte(pieces in proptest::collection::vec(
         proptest::sample::select(vec![

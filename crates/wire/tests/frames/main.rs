@@ -1,4 +1,4 @@
-//! Frames: those of Heartbeat as captured, and any there can be. One program, so that it is linked once.
+//! Tests with captured Heartbeat frames and with random ones, in one program to save link time.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod arbitrary;

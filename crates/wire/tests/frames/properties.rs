@@ -1,4 +1,4 @@
-//! What holds for all bytes, all frames and all messages, tried on random ones.
+//! Property tests over random bytes, frames and messages.
 
 use crate::arbitrary::{frames, messages, stamps};
 use proptest::prelude::*;
@@ -21,7 +21,7 @@ fn any_keys() -> impl Strategy<Value = Keys> {
     prop_oneof![Just(Method::Crc), Just(Method::Md5), Just(Method::Sha1)].prop_map(of)
 }
 
-/// Everything a stream gives.
+/// Returns all valid frames in a byte stream.
 fn stream(bytes: &[u8], keys: &Keys) -> Vec<Frame> {
     let mut stream = TextStream::new();
     stream.push(bytes);
@@ -30,7 +30,7 @@ fn stream(bytes: &[u8], keys: &Keys) -> Vec<Frame> {
     found
 }
 
-/// Bytes that look like frames from far away, so that random ones get past the first test.
+/// Random bytes built from frame fragments, so that they get past the decoders' first checks.
 fn nearly_frames() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop_oneof![
         3 => proptest::sample::select(vec![
@@ -118,7 +118,7 @@ proptest! {
             for good in [encode_net(&frame, &keys), encode_net_bare(&frame, &keys), encode_text(&frame, &keys)] {
                 prop_assert!(decode_datagram(&good, &keys).is_ok());
                 let mut bad = good.clone();
-                // Long frames of a thousand claims: every byte of the ends, and some of the middle.
+                // For long frames, test every byte near the ends and a sample of the rest.
                 let step = (good.len() / 500).max(1);
                 let places = (0..good.len()).filter(|i| i % step == 0 || *i < 100 || i + 100 > good.len());
                 for place in places {

@@ -11,14 +11,14 @@ use systole_core::{
 };
 use systole_wire::{Frame, Stamp, Value};
 
-/// Names that messages look for.
+/// The field names that the message decoder reads.
 pub const FIELD_NAMES: [&str; 26] = [
     "t", "src", "dest", "srcuuid", "destuuid", "seq", "hg", "ts", "ld", "ttl", "st", "dt", "protocol", "sy",
     "rsc_hold", "rtype", "isstable", "info", "firstseq", "lastseq", "ackseq", "ipaddr", "weown", "nodelist", "node",
     "result",
 ];
 
-/// Values that some of those names take, and some that none does.
+/// A mix of valid and invalid values for those fields.
 pub const FIELD_VALUES: [&str; 24] = [
     "status",
     "NS_ackmsg",
@@ -68,7 +68,7 @@ fn sequences() -> impl Strategy<Value = Sequence> {
     any::<u64>().prop_map(Sequence)
 }
 
-/// Text for people: anything printable, with no line breaks and the like.
+/// Printable text without control characters.
 fn texts() -> impl Strategy<Value = String> {
     "\\PC{0,60}"
 }
@@ -184,7 +184,7 @@ pub fn messages() -> impl Strategy<Value = Message> {
     })
 }
 
-/// Any stamp.
+/// Random sender metadata.
 pub fn stamps() -> impl Strategy<Value = Stamp> {
     let load = prop_oneof![Just(String::new()), Just("n/a".to_owned()), "[0-9./ ]{1,40}"];
     (1..=u64::MAX, load, any::<u32>()).prop_map(|(sent_at_s, load, ttl)| Stamp { sent_at_s, load, ttl })
