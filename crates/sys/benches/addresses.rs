@@ -1,5 +1,6 @@
-//! How long addresses and their announcement take, in a network namespace that the bench makes for itself (as root).
-//! Goals: one address with its announcement within 1 ms, 100 within 2 ms, 1000 within 30 ms (release, medians).
+//! Measures adding, announcing and removing addresses, in a private network namespace (needs root).
+//!
+//! Targets for adding and announcing (release build, median): 1 ms for one address, 2 ms for 100, 30 ms for 1000.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -18,7 +19,7 @@ type Measured = fn(u32) -> Duration;
 
 fn main() -> ExitCode {
     if std::env::var_os(INSIDE).is_none() {
-        // Once more, alone in a new network: traffic and addresses stay in there and end with it.
+        // Run again in a new network namespace, so that no traffic or address reaches the host.
         let own = std::env::current_exe().expect("the path of this bench");
         let mut again = Command::new("unshare");
         again.arg("--net").arg(own).args(std::env::args_os().skip(1)).env(INSIDE, "1");
@@ -81,8 +82,8 @@ fn remove(netlink: &mut Netlink, all: &[Address]) {
     }
 }
 
-/// The way of a takeover: sockets are opened too. They are closed outside of the measure: the kernel keeps who closes
-/// a packet socket waiting for some milliseconds, which is why hands keeps its announcers.
+/// Measures the failover path, including opening the sockets. Closing a packet socket takes several milliseconds and is
+/// excluded, because the daemon keeps its announcers open.
 fn add_and_announce(count: u32) -> Duration {
     let all = absent(count);
     let begin = Instant::now();
@@ -115,7 +116,7 @@ fn announce_only(count: u32) -> Duration {
     begin.elapsed()
 }
 
-/// The addresses, none of which is on the interface.
+/// Returns the test addresses after removing them from the interface.
 fn absent(count: u32) -> Vec<Address> {
     let all = addresses(count);
     remove(&mut Netlink::open().unwrap(), &all);

@@ -1,5 +1,4 @@
-//! Telling the neighbours where an address lives now: gratuitous ARP and unsolicited neighbour advertisements.
-//! Not here: adding the address (`netlink.rs`), when and how often to announce.
+//! Announces a moved address to the neighbours, by gratuitous ARP or an unsolicited neighbour advertisement.
 
 pub(crate) mod frames;
 
@@ -10,46 +9,49 @@ use std::net::IpAddr;
 
 pub(crate) const ETH_P_ARP: u16 = 0x0806;
 pub(crate) const ETH_P_IPV6: u16 = 0x86dd;
-/// Room for the announcements of some thousand addresses at once.
+/// A send buffer large enough to announce several thousand addresses at once.
 const SEND_BUFFER: usize = 4 << 20;
 
-/// As what an IPv4 address is announced; some neighbours heed only one of them.
+/// The kind of gratuitous ARP. Some hosts honour only one of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Form {
     Request,
     Reply,
 }
 
-/// Announces addresses on one interface with its hardware address, as read at opening: open it anew when that has
-/// changed. Announcing never waits; dropping the announcer does, for some milliseconds (the kernel lets every
-/// processor finish with the packet socket), so keep one for each interface.
+/// Announces addresses on one interface. Reopen it if the interface's hardware address changes.
+///
+/// Announcing never blocks, but dropping the announcer does for several milliseconds, while the kernel waits for every
+/// CPU to release the packet socket. So keep one per interface.
 #[derive(Debug)]
 pub struct Announcer {
     socket: Socket,
     mac: [u8; 6],
-    /// Whether this machine forwards IPv6 on the interface: a router that announces itself as none loses its hosts.
+    /// Whether this host forwards IPv6 on the interface. Neighbours stop using a router that advertises without the
+    /// router flag.
     router: bool,
     arp: SockAddr,
     ipv6: SockAddr,
 }
 
 impl Announcer {
-    /// On the interface called `name`. Needs CAP_NET_RAW.
+    /// Opens an announcer on the named interface. Needs CAP_NET_RAW.
     pub fn open(name: &str) -> io::Result<Announcer> {
         Announcer::on(&Netlink::open()?.interface(name)?)
     }
 
-    /// On an interface that was looked up already.
+    /// Opens an announcer on an interface that has already been looked up.
     pub fn on(interface: &Interface) -> io::Result<Announcer> {
-        let (socket, mac) = packet_socket(interface, "tell", "announce addresses")?;
-        // Beyond the ordinary limit only with CAP_NET_ADMIN; without it a burst is cut, and repeated by the caller.
+        let (socket, mac) = packet_socket(interface, "announce addresses")?;
+        // Exceeding the default limit needs CAP_NET_ADMIN. Without it part of a burst may be lost, which the caller's
+        // repeats make up for.
         let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BUFFER);
         let router = is_router(&interface.name);
         let (arp, ipv6) = (link_address(interface.index, ETH_P_ARP)?, link_address(interface.index, ETH_P_IPV6)?);
         Ok(Announcer { socket, mac, router, arp, ipv6 })
     }
 
-    /// One frame. IPv6 has one form only.
+    /// Sends one announcement. `form` is ignored for IPv6.
     pub fn announce_as(&self, ip: IpAddr, form: Form) -> io::Result<()> {
         let operation = if form == Form::Request { frames::ARP_REQUEST } else { frames::ARP_REPLY };
         let (frame, to) = match ip {
@@ -59,7 +61,7 @@ impl Announcer {
         self.socket.send_to(&frame, to).map(drop)
     }
 
-    /// In every form that the address has.
+    /// Sends an ARP request and an ARP reply for IPv4, or one advertisement for IPv6.
     pub fn announce(&self, ip: IpAddr) -> io::Result<()> {
         self.announce_as(ip, Form::Request)?;
         if ip.is_ipv4() { self.announce_as(ip, Form::Reply) } else { Ok(()) }
@@ -71,11 +73,12 @@ impl Announcer {
     }
 }
 
-/// A socket for whole frames, and the interface's hardware address. It hears nothing until it is bound. The verbs are for errors.
-pub(crate) fn packet_socket(interface: &Interface, verb: &str, purpose: &str) -> io::Result<(Socket, [u8; 6])> {
+/// Opens a packet socket, which receives nothing until it is bound, and returns it with the interface's hardware
+/// address. `purpose` appears in error messages.
+pub(crate) fn packet_socket(interface: &Interface, purpose: &str) -> io::Result<(Socket, [u8; 6])> {
     let name = &interface.name;
     let mac = interface.mac.filter(|_| interface.is_ethernet()).ok_or_else(|| {
-        let text = format!("interface {name} has no neighbours to {verb}: it is no Ethernet");
+        let text = format!("cannot {purpose} on {name}: not an Ethernet interface");
         io::Error::new(io::ErrorKind::Unsupported, text)
     })?;
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None).map_err(|e| {
@@ -91,7 +94,8 @@ pub(crate) fn is_router(name: &str) -> bool {
     forwards.is_ok_and(|text| text.trim() == "1")
 }
 
-/// struct sockaddr_ll of an interface and protocol; the frames carry their own hardware addresses.
+/// Builds the `sockaddr_ll` for an interface and protocol. It has no hardware address, because each frame carries its
+/// own.
 pub(crate) fn link_address(index: u32, protocol: u16) -> io::Result<SockAddr> {
     let index = i32::try_from(index).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
     // SAFETY: the storage is zeroed, larger than sockaddr_ll and aligned for every address type; what is written is a

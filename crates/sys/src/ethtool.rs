@@ -1,10 +1,9 @@
-//! What a network card does while its machine is off: with Wake-on-LAN it keeps its light on standby power.
-//! Not here: what that means for a cable from machine to machine.
+//! Queries Wake-on-LAN, with which an interface keeps its carrier while its host is off.
 
 use std::io;
 use std::os::fd::AsRawFd as _;
 
-/// The ioctl that every driver answers, and the question of it (linux/ethtool.h).
+/// The ethtool ioctl and its Wake-on-LAN query (linux/ethtool.h).
 const SIOCETHTOOL: libc::Ioctl = 0x8946;
 const ETHTOOL_GWOL: u32 = 5;
 
@@ -18,16 +17,16 @@ struct WakeOnLan {
     password: [u8; 6],
 }
 
-/// Does that card wait for a frame that wakes the machine? `None` for a driver that knows no such thing. Only root may ask.
+/// Whether Wake-on-LAN is enabled on the interface. `None` if the driver does not support it. Needs root.
 ///
 /// # Errors
-/// As the kernel says; there is no such interface, or it is not told.
+/// Fails if the interface does not exist or permission is denied.
 pub fn wakes(interface: &str) -> io::Result<Option<bool>> {
     let socket = std::net::UdpSocket::bind((std::net::Ipv4Addr::LOCALHOST, 0))?;
     let mut answer = WakeOnLan { command: ETHTOOL_GWOL, ..WakeOnLan::default() };
     // SAFETY: a struct of plain numbers, for which all zeros are a value.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    // The last byte stays zero.
+    // Leave room for the terminating NUL.
     if interface.len() >= request.ifr_name.len() {
         return Err(io::ErrorKind::InvalidInput.into());
     }

@@ -1,17 +1,17 @@
 //! A per-thread cache of small blocks in front of musl's `malloc`, which takes one lock for all threads. glibc has its own.
-//! Not here: getting memory from the kernel, which stays with the C library.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::ptr::{self, NonNull};
 
-/// musl counts in units of 16 bytes and takes 4 of each block. A size that is rounded the same way wastes nothing.
+/// musl allocates in units of 16 bytes, with a 4-byte header per block. Size classes that round the same way waste
+/// nothing.
 const UNIT: usize = 16;
 const HEADER: usize = 4;
 const ALIGN: usize = 8;
-/// Blocks up to 1 KiB: 99 % of the 30 million that a rehearsal asks for.
+/// Cache blocks of up to 1 KiB, which covers 99 % of the 30 million allocations of a rehearsal.
 const CLASSES: usize = 64;
-/// The most bytes that one thread keeps.
+/// The maximum number of bytes cached per thread.
 const BUDGET: usize = 256 << 10;
 
 #[cfg_attr(target_env = "musl", global_allocator)]
@@ -22,7 +22,7 @@ thread_local! {
     static CACHE: Cache = const { Cache { first: [const { Cell::new(None) }; CLASSES], bytes: Cell::new(0) } };
 }
 
-/// Blocks of one size. The number is below `CLASSES`.
+/// A size class. The index is below `CLASSES`.
 #[derive(Clone, Copy, PartialEq)]
 struct Class(usize);
 
@@ -55,7 +55,7 @@ impl Cache {
         Some(block.as_ptr())
     }
 
-    /// False when the cache is full.
+    /// Adds a freed block to the cache. Returns false if the cache is full.
     ///
     /// # Safety
     /// `System` allocated the block with the layout of the class, and nothing uses it any more.

@@ -1,5 +1,4 @@
-//! Echo requests and their answers over IPv4 (RFC 792), for hosts that are watched from outside the cluster.
-//! Not here: when they are sent, what stands in them, what silence means.
+//! ICMP echo over IPv4 (RFC 792), for ping nodes and host probes.
 
 use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -7,29 +6,28 @@ use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Longest payload of a request; longer ones would be cut into fragments on the way.
+/// The maximum payload of a request, chosen to avoid fragmentation.
 pub const PAYLOAD_MAX: usize = 1400;
 
 const ECHO_REPLY: u8 = 0;
 const ECHO_REQUEST: u8 = 8;
-/// Type, code, checksum, id, sequence number.
+/// The length of the ICMP header: type, code, checksum, ID and sequence number.
 const HEADER: usize = 8;
-/// Longest header of IPv4.
+/// The maximum length of an IPv4 header.
 const IP_HEADER_MAX: usize = 60;
-/// Packets looked at for one answer, so that foreign ones cannot hold us.
+/// The maximum number of packets examined per call, so that a flood cannot stall the caller.
 const BURST: usize = 64;
 
-/// A raw socket for echo requests with one id. It wakes its owner only for answers with that id: the rest is dropped by
-/// the kernel.
+/// A raw socket for echo requests with one ID. A kernel filter drops everything except replies with that ID.
 #[derive(Debug)]
 pub struct Echo {
     socket: Socket,
     id: u16,
-    /// The request being sent, or the answer just heard.
+    /// The request being sent, or the last reply received.
     buffer: Box<[u8; IP_HEADER_MAX + HEADER + PAYLOAD_MAX]>,
 }
 
-/// An answer: whole, of our id, with a right checksum. Nothing proves who sent it.
+/// An echo reply with our ID and a valid checksum. Its sender is not authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reply<'b> {
     pub from: Ipv4Addr,
@@ -41,7 +39,7 @@ impl Echo {
     /// Opens the socket for requests with this id.
     ///
     /// # Errors
-    /// What the kernel said; without root or CAP_NET_RAW it says no.
+    /// Fails without CAP_NET_RAW.
     pub fn open(id: u16) -> io::Result<Echo> {
         let socket = Socket::new(Domain::IPV4, Type::RAW.nonblocking().cloexec(), Some(Protocol::ICMPV4))
             .map_err(|e| io::Error::new(e.kind(), format!("{e}; run as root or give the process CAP_NET_RAW")))?;
@@ -49,25 +47,26 @@ impl Echo {
         Ok(Echo { socket, id, buffer: Box::new([0; IP_HEADER_MAX + HEADER + PAYLOAD_MAX]) })
     }
 
-    /// The same from one address of this machine; only what is answered to that is heard.
+    /// Like [`Echo::open`], bound to one local address.
     ///
     /// # Errors
-    /// As [`Echo::open`]; or the address is not here.
+    /// As [`Echo::open`], or if `from` is not a local address.
     pub fn open_at(id: u16, from: Ipv4Addr) -> io::Result<Echo> {
         let echo = Echo::open(id)?;
         echo.socket.bind(&SocketAddrV4::new(from, 0).into())?;
         Ok(echo)
     }
 
-    /// Sends one request. `false` when the queue is full: the request is lost, the socket is not.
+    /// Sends one request. Returns `false` if it was dropped because the queue is full; the socket stays usable.
     ///
     /// # Errors
-    /// The payload is longer than [`PAYLOAD_MAX`], or there is no way to `to` now.
+    /// Fails if the payload is longer than [`PAYLOAD_MAX`], or there is no route to `to`.
     pub fn send(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8]) -> io::Result<bool> {
         self.send_with(to, sequence, payload, 0)
     }
 
-    /// The same to a host that has just answered. The kernel then keeps its hardware address, and does not ask for it again.
+    /// Like [`Echo::send`], for a host that has just replied. `MSG_CONFIRM` keeps the kernel from sending ARP requests
+    /// for it again.
     ///
     /// # Errors
     /// As [`Echo::send`].
@@ -76,8 +75,10 @@ impl Echo {
     }
 
     fn send_with(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8], flags: libc::c_int) -> io::Result<bool> {
-        let packet = self.buffer.get_mut(..HEADER + payload.len()).filter(|_| payload.len() <= PAYLOAD_MAX);
-        let packet = packet.ok_or(io::ErrorKind::InvalidInput)?;
+        if payload.len() > PAYLOAD_MAX {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        let packet = self.buffer.get_mut(..HEADER + payload.len()).ok_or(io::ErrorKind::InvalidInput)?;
         let (header, body) = packet.split_at_mut(HEADER);
         let ([i, d], [s, q]) = (self.id.to_be_bytes(), sequence.to_be_bytes());
         header.copy_from_slice(&[ECHO_REQUEST, 0, 0, 0, i, d, s, q]);
@@ -93,10 +94,10 @@ impl Echo {
         }
     }
 
-    /// The next answer; `None` when there is none now. What is damaged is passed over.
+    /// Returns the next valid reply, or `None` if none is waiting.
     ///
     /// # Errors
-    /// What the kernel said; the socket is to be opened anew.
+    /// Returns socket errors, after which the socket should be reopened.
     pub fn receive(&mut self) -> io::Result<Option<Reply<'_>>> {
         for _ in 0..BURST {
             let len = match (&self.socket).read(&mut self.buffer[..]) {
@@ -118,20 +119,23 @@ impl AsFd for Echo {
     }
 }
 
-/// Sender, number and start of the payload of a packet with its IPv4 header, as a raw socket gets it.
+/// Parses an echo reply that includes its IPv4 header. Returns the sender, the sequence number and the payload offset.
 fn answer(packet: &[u8], id: u16) -> Option<(Ipv4Addr, u16, usize)> {
     let words = packet.first().filter(|first| *first >> 4 == 4)? & 0x0f;
     let start = usize::from(words) * 4;
     let source = packet.get(12..16)?.first_chunk::<4>()?;
-    let message = packet.get(start..).filter(|_| words >= 5)?;
+    if words < 5 {
+        return None;
+    }
+    let message = packet.get(start..)?;
     let &[kind, code, _, _, i, d, s, q] = message.first_chunk::<HEADER>()?;
     let ours = kind == ECHO_REPLY && code == 0 && u16::from_be_bytes([i, d]) == id;
-    // Raw sockets get packets before the kernel has looked at this sum.
+    // Raw sockets receive packets before the kernel has verified the checksum.
     let whole = ours && checksum(message) == 0;
     whole.then_some((Ipv4Addr::from(*source), u16::from_be_bytes([s, q]), start + HEADER))
 }
 
-/// The Internet checksum (RFC 1071); 0 over a message that holds its own right one.
+/// The Internet checksum (RFC 1071). It is 0 for a message that contains a correct checksum.
 pub(crate) fn checksum(bytes: &[u8]) -> u16 {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let last = rest.first().map_or(0, |byte| u32::from(*byte) << 8);
@@ -143,8 +147,7 @@ pub(crate) fn checksum(bytes: &[u8]) -> u16 {
     !(sum as u16)
 }
 
-/// For the kernel: echo replies with this id, nothing else. Every host that is pinged by anything on this machine would
-/// wake us otherwise.
+/// A BPF filter for echo replies with this ID. Without it, replies to any local program's pings would wake us.
 fn filter(id: u16) -> [SockFilter; 7] {
     let word = |code: u32| u16::try_from(code).unwrap_or_default();
     let load = |size: u32, at: u32| SockFilter::new(word(libc::BPF_LD | size | libc::BPF_IND), 0, 0, at);
@@ -152,7 +155,7 @@ fn filter(id: u16) -> [SockFilter; 7] {
         |value: u32, skip: u8| SockFilter::new(word(libc::BPF_JMP | libc::BPF_JEQ | libc::BPF_K), 0, skip, value);
     let give = |len: u32| SockFilter::new(word(libc::BPF_RET | libc::BPF_K), 0, 0, len);
     [
-        // X: the length of the IPv4 header.
+        // Load the length of the IPv4 header into register X.
         SockFilter::new(word(libc::BPF_LDX | libc::BPF_B | libc::BPF_MSH), 0, 0, 0),
         load(libc::BPF_B, 0),
         equal(u32::from(ECHO_REPLY), 3),

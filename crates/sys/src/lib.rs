@@ -1,5 +1,7 @@
-//! systole-sys: system calls with a safe face, and the only crate in which `unsafe` may stand.
-//! Here live sockets, serial lines, clocks, signals, addresses. Not here: threads, an async runtime, decisions, formats.
+//! Safe wrappers for the Linux interfaces that Systole uses: sockets, netlink, serial ports, clocks, signals and the
+//! watchdog.
+//!
+//! This is the only crate that may contain `unsafe`. It has no async runtime and makes no cluster decisions.
 
 pub mod announce;
 pub mod ethtool;

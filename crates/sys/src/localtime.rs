@@ -1,7 +1,6 @@
-//! Local wall-clock time, for log lines and people.
-//! Not here: any clock that a decision may use.
+//! Local wall-clock time for logs and display. No decision may depend on it.
 
-/// A moment as the machine's time zone shows it.
+/// A date and time in the local time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalTime {
     pub year: i32,
@@ -17,8 +16,8 @@ pub struct LocalTime {
     pub offset: i32,
 }
 
-/// Local time of a count of seconds since 1970. The zone is that of `TZ` or /etc/localtime.
-/// A count beyond all calendars gives the start of 1970, so a wrong clock costs a wrong stamp, never a line.
+/// Converts Unix time to the zone in `TZ` or /etc/localtime. An out-of-range value gives 1970-01-01, so a wrong clock
+/// never loses a log line.
 pub fn local_time(unix_seconds: i64) -> LocalTime {
     let fallback = LocalTime { year: 1970, month: 1, day: 1, hour: 0, minute: 0, second: 0, offset: 0 };
     // The type is `time_t`, which has 32 bits on armhf.

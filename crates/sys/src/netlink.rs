@@ -1,5 +1,6 @@
-//! Addresses and interfaces of the kernel, asked and changed over a blocking rtnetlink socket, many requests a write.
-//! Not here: telling the neighbours (`announce.rs`), events (`netlink/watch.rs`), which address belongs where.
+//! Reads and changes interfaces, addresses and routes over a blocking rtnetlink socket, with batched requests.
+//!
+//! See `netlink/watch.rs` for kernel events, and `announce.rs` for gratuitous ARP.
 
 mod address;
 mod encode;
@@ -38,6 +39,7 @@ pub struct Netlink {
 }
 
 impl Netlink {
+    /// Opens a connection in the calling thread's network namespace.
     pub fn open() -> io::Result<Netlink> {
         Ok(Netlink { socket: Socket::open(0)?, promoting: BTreeSet::new() })
     }
@@ -47,7 +49,7 @@ impl Netlink {
         self.socket.dump(encode::GET_LINK, &encode::all_links(), encode::NEW_LINK, link::decode)
     }
 
-    /// The interface called `name`; an error in words when there is none.
+    /// Looks up an interface by name. Fails with `NotFound` if it does not exist.
     pub fn interface(&mut self, name: &str) -> io::Result<Interface> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {name}"));
         self.interfaces()?.into_iter().find(|i| i.name == name).ok_or_else(missing)
@@ -58,22 +60,22 @@ impl Netlink {
         self.socket.dump(encode::GET_ADDRESS, &encode::all_addresses(), encode::NEW_ADDRESS, address::decode)
     }
 
-    /// Adds `addresses`, one result each, in their order. IPv6 addresses are usable at once: no duplicate address
-    /// detection, since who adds one here knows that nobody else has it.
+    /// Adds addresses and returns a result for each, in order. IPv6 duplicate address detection is skipped, since the
+    /// caller has ruled out a conflict.
     ///
-    /// With a lifetime in seconds (1 or more) the kernel itself takes a new one away when that is over, 0 to 1.0 s late,
-    /// unless [`Netlink::refresh_addresses`] comes before.
+    /// With a lifetime (at least 1 s), the kernel removes a new address up to 1 s after it expires, unless
+    /// [`Netlink::refresh_addresses`] renews it.
     pub fn add_addresses(&mut self, addresses: &[Address], lifetime_s: Option<u32>) -> Vec<io::Result<Added>> {
         self.keep_secondaries(addresses);
         let six = addresses.iter().filter(|address| address.ip.is_ipv6());
-        // Where that is refused the address may be good all the same, a moment later.
+        // Ignore failures: without the temporary route, the address only becomes usable a moment later.
         let _ = self.change(six.map(|address| route::until_the_kernels(address.ip, address.index)).collect());
         let messages = addresses.iter().map(|address| encode::add(address, lifetime_s)).collect();
         self.change(messages).into_iter().map(address::added).collect()
     }
 
-    /// Gives each of `addresses` `lifetime_s` seconds (1 or more) from now on; one result each, in their order. An
-    /// address that is gone is added again, so the caller must still have the right to it.
+    /// Resets the lifetime of each address to `lifetime_s` (at least 1), and returns a result for each. A missing
+    /// address is added again, so the caller must still be entitled to it.
     pub fn refresh_addresses(&mut self, addresses: &[Address], lifetime_s: u32) -> Vec<io::Result<()>> {
         let messages = addresses.iter().map(|address| encode::refresh(address, lifetime_s)).collect();
         self.change(messages).into_iter().map(|result| result.map_err(io::Error::from)).collect()
@@ -81,20 +83,19 @@ impl Netlink {
 
     /// Removes `addresses`, one result each, in their order; label and broadcast do not matter.
     ///
-    /// The kernel removes all secondary addresses of a network together with its primary one, unless the interface is
-    /// told to promote one of them. Adding and removing here tell it so (`promote_secondaries`, over netlink and thus
-    /// also under a read-only /proc/sys). Where the kernel refuses that, removal goes on all the same, as an address
-    /// that stays is worse than one that must be put back.
+    /// By default the kernel removes all secondary addresses of a subnet along with the primary one. So this sets
+    /// `promote_secondaries` first, over netlink in case /proc/sys is read-only. If that fails the removal proceeds,
+    /// since a leftover address is worse than one that must be added again.
     pub fn remove_addresses(&mut self, addresses: &[Address]) -> Vec<io::Result<Removed>> {
         self.keep_secondaries(addresses);
-        // Last added first: each removal of a primary address would promote all the others once more.
+        // Remove in reverse order, because each removal of a primary address triggers another promotion.
         let messages = addresses.iter().rev().map(encode::remove).collect();
         let results = self.change(messages);
         results.into_iter().rev().map(address::removed).collect()
     }
 
-    /// Which of its addresses an interface names when it asks for a neighbour (`arp_announce`, see the kernel's
-    /// ip-sysctl.txt).
+    /// Sets `arp_announce`, which selects the source address of the interface's ARP requests (see the kernel's
+    /// ip-sysctl documentation).
     pub fn set_arp_announce(&mut self, index: u32, to: u32) -> io::Result<()> {
         let setting = encode::ipv4_setting(index, encode::ARP_ANNOUNCE, to);
         self.change_one(setting).map_err(io::Error::from)
@@ -123,7 +124,8 @@ impl Netlink {
             Ok(first) => first,
             Err(e) => return vec![Err(e); batch.len()],
         };
-        // The kernel takes them in their order and says which it refuses; what it says of the last one ends the batch.
+        // The kernel handles requests in order and reports only failures, except for the last request, whose reply ends
+        // the batch.
         let (mut results, mut ended) = (vec![Ok(()); batch.len()], batch.is_empty());
         while !ended {
             let read = self.socket.read(|message| {

@@ -1,5 +1,4 @@
-//! Telling the service manager how we are: readiness, a status line, the watchdog's sign of life (sd_notify).
-//! Not here: the hardware watchdog; when to say what.
+//! The `sd_notify` protocol: reports readiness, status and watchdog keep-alives to systemd.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -7,18 +6,18 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// What can be said.
+/// A message to the service manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Notice<'a> {
     /// Start-up is complete.
     Ready,
     /// One line for `systemctl status`; line ends become blanks.
     Status(&'a str),
-    /// Sign of life, due at half of [`Notifier::watchdog`].
+    /// A keep-alive, to be sent at half the interval of [`Notifier::watchdog`].
     Watchdog,
-    /// The end has begun.
+    /// Shutdown has begun.
     Stopping,
-    /// The process to watch, when another one reports for it.
+    /// The service's main process, if it is not the sender.
     MainPid(u32),
 }
 
@@ -30,8 +29,8 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    /// From `NOTIFY_SOCKET`; `Ok(None)` when no manager asked to be told. The variable stays: take it from the
-    /// environment of children (`Command::env_remove`), or they speak in our name.
+    /// Connects to `NOTIFY_SOCKET`, or returns `Ok(None)` if it is unset. Remove the variable from child processes
+    /// (`Command::env_remove`), or they could report in our name.
     pub fn from_environment() -> io::Result<Option<Notifier>> {
         match std::env::var_os("NOTIFY_SOCKET") {
             Some(address) if !address.is_empty() => Notifier::to(address.as_bytes()).map(Some),
@@ -39,7 +38,7 @@ impl Notifier {
         }
     }
 
-    /// To the socket at `address`: a path, or `@` and a name for the abstract space.
+    /// Connects to `address`, which is a path or `@` and an abstract socket name.
     pub fn to(address: &[u8]) -> io::Result<Notifier> {
         let to = match address {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
@@ -55,14 +54,14 @@ impl Notifier {
         Ok(Notifier { socket, to })
     }
 
-    /// Says all `notices` in one datagram. `WouldBlock` when the manager's queue is full: say it again later.
+    /// Sends all messages in one datagram. Fails with `WouldBlock` if the manager's queue is full; retry later.
     pub fn say(&self, notices: &[Notice<'_>]) -> io::Result<()> {
         let lines: Vec<String> = notices.iter().map(line).collect();
         self.socket.send_to_addr(lines.join("\n").as_bytes(), &self.to).map(|_| ())
     }
 
-    /// The manager ends us when no [`Notice::Watchdog`] came for this long; `None` when it does not watch this
-    /// process.
+    /// The time without a [`Notice::Watchdog`] after which the manager kills this process. `None` if its watchdog is
+    /// off.
     pub fn watchdog() -> Option<Duration> {
         let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let for_us = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));

@@ -1,5 +1,4 @@
-//! Asking the wire who has an address: ARP probes (RFC 5227) and neighbour solicitations (RFC 4862), and the answers.
-//! Not here: how often and how long, what an answer means, announcing (`announce.rs`).
+//! Finds out which host has an address, by ARP probes (RFC 5227) and neighbour solicitations (RFC 4862).
 
 mod filter;
 mod stand_in;
@@ -15,13 +14,12 @@ use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// Frames looked at in one go, so that a flood cannot hold the asker.
+/// The maximum number of frames read per call, so that a flood cannot stall the caller.
 const BURST: usize = 4096;
-/// Everything of interest stands at its beginning.
+/// The number of bytes read from each frame, which covers all relevant fields.
 const FRAME: usize = 128;
 
-/// A socket on one interface for the questions of one family of addresses, and for everything said about them. Neither
-/// asking nor listening waits.
+/// A non-blocking socket that sends and receives either ARP or neighbour discovery frames on one interface.
 #[derive(Debug)]
 pub struct Prober {
     socket: Socket,
@@ -30,35 +28,36 @@ pub struct Prober {
     v6: bool,
 }
 
-/// Something that another machine on the wire said about an address.
+/// An ARP or neighbour discovery message from another host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heard {
     pub ip: IpAddr,
     /// The hardware address of the sender; never our own.
     pub mac: [u8; 6],
-    /// It has no such address yet, but asks for it too.
+    /// Whether the sender is probing for `ip` in order to take it, rather than already having it.
     pub asks: bool,
-    /// For whom it asks, with that address or without.
+    /// The address being resolved, if the message is a request.
     pub wants: Option<IpAddr>,
 }
 
 impl Prober {
-    /// On an interface, for IPv6 or IPv4 addresses. Needs CAP_NET_RAW.
+    /// Opens a prober for IPv4 or IPv6 on an interface. Needs CAP_NET_RAW.
     ///
     /// # Errors
-    /// The interface is no Ethernet, or the kernel refuses.
+    /// Fails if the interface is not Ethernet or the socket cannot be opened.
     pub fn on(interface: &Interface, v6: bool) -> io::Result<Prober> {
-        let (socket, mac) = packet_socket(interface, "ask", "ask")?;
+        let (socket, mac) = packet_socket(interface, "probe addresses")?;
         let to = link_address(interface.index, if v6 { ETH_P_IPV6 } else { ETH_P_ARP })?;
         socket.bind(&to)?;
         Ok(Prober { socket, mac, to, v6 })
     }
 
-    /// From now on hears only who claims one of these, so that a busy network does not wake who listens for long. What
-    /// is already in the queue, and for IPv6 somebody whose address ends alike, may come all the same.
+    /// Receives only claims to these addresses, so that a busy network does not keep waking the listener.
+    ///
+    /// Frames that are already queued still arrive, as do those for IPv6 addresses with the same last four bytes.
     ///
     /// # Errors
-    /// The kernel refuses the filter; everything is heard, as before.
+    /// Fails if the kernel rejects the filter. The socket is then unchanged.
     pub fn hear_only(&self, ips: &BTreeSet<IpAddr>) -> io::Result<()> {
         self.socket.attach_filter(&filter::claims(self.v6, ips))
     }
@@ -86,9 +85,10 @@ impl Prober {
         Ok(wanted)
     }
 
-    /// Asks once who has an address of its family. `from` an address of this machine the question passes wherever others
-    /// do; from none it says to everybody that this machine is about to take the address, but some networks drop it (port
-    /// security, bridges that answer for their neighbours). `false` when the queue is full: the question is lost.
+    /// Sends one probe for `ip`. Returns `false` if it was dropped because the queue is full.
+    ///
+    /// With a source address it is an ordinary request. Without one it signals the intent to take the address, but some
+    /// networks drop such probes (port security, bridges with ARP suppression).
     ///
     /// # Errors
     /// The interface is gone or down.
@@ -96,7 +96,7 @@ impl Prober {
         self.send(ip, from, false)
     }
 
-    /// The same, and for IPv4 it says from whatever address that this machine is about to take the one it asks for.
+    /// Like [`Prober::ask`], but an IPv4 probe signals the intent to take the address even if it has a source address.
     ///
     /// # Errors
     /// As [`Prober::ask`].
@@ -119,10 +119,10 @@ impl Prober {
         }
     }
 
-    /// Everything that was said meanwhile, without waiting.
+    /// Returns the messages received since the last call, without blocking.
     ///
     /// # Errors
-    /// As the kernel says; what was heard before is lost with it.
+    /// Returns socket errors. Messages already read in this call are then lost.
     pub fn heard(&self) -> io::Result<Vec<Heard>> {
         let mut all = Vec::new();
         self.read(|frame| {
@@ -145,15 +145,15 @@ impl Prober {
     }
 }
 
-/// Readable when something was said.
+/// The descriptor is readable when a frame has arrived.
 impl AsFd for Prober {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
 }
 
-/// Any ARP with a sender address says that the sender has it; one without asks for its target before taking it, and so does a
-/// marked one.
+/// Parses an ARP frame. A sender address is a claim to that address. A request without one, or with Systole's marker,
+/// is a probe for its target.
 fn of_arp(frame: &[u8]) -> Option<Heard> {
     let arp = frame.get(14..42)?;
     // Ethernet, IPv4, lengths 6 and 4, request or reply.
@@ -166,13 +166,13 @@ fn of_arp(frame: &[u8]) -> Option<Heard> {
     let target = Ipv4Addr::from(*arp.get(24..)?.first_chunk::<4>()?);
     let asks =
         sender.is_unspecified() || *operation == frames::ARP_REQUEST && arp.get(18..)?.starts_with(&frames::TAKES);
-    // One that asks for itself announces itself.
+    // A request for the sender's own address is a gratuitous ARP, not a lookup.
     let wants = (*operation == frames::ARP_REQUEST && sender != target).then_some(target.into());
     Some(Heard { ip: IpAddr::V4(if asks { target } else { sender }), mac, asks, wants })
 }
 
-/// An advertisement says that its sender has the target; a solicitation that its sender has the address from which it asks, or
-/// that it is about to take the target.
+/// Parses a neighbour discovery frame. An advertisement claims its target. A solicitation claims its source address or,
+/// without one, is a probe for its target.
 fn of_icmp(frame: &[u8]) -> Option<Heard> {
     let Neighbour { mac, sender, target, asks } = neighbour(frame)?;
     let wants = asks.then_some(target.into());
@@ -181,7 +181,7 @@ fn of_icmp(frame: &[u8]) -> Option<Heard> {
     Some(Heard { ip: ip.into(), mac, asks, wants })
 }
 
-/// What one machine says or asks about an IPv6 address.
+/// A parsed neighbour solicitation or advertisement.
 struct Neighbour {
     mac: [u8; 6],
     sender: Ipv6Addr,

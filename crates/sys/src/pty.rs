@@ -1,5 +1,4 @@
-//! Pseudo-terminals in place of serial lines: the lab's null-modem cable.
-//! Not here: the line as the heartbeat uses it (`serial.rs`), carrying bytes from one end to the other.
+//! Pseudo-terminals that simulate a null-modem cable in the lab.
 
 use rustix::fs::{Mode, OFlags};
 use rustix::pty::OpenptFlags;
@@ -13,15 +12,16 @@ use std::path::PathBuf;
 /// A raw pseudo-terminal: what a program writes into `path` is read from `master`, and the other way.
 #[derive(Debug)]
 pub struct Pty {
-    /// Blocking; the end of the cable.
+    /// The blocking master side, which stands for the cable.
     pub master: OwnedFd,
-    /// What a program opens as its serial line.
+    /// The device that a program opens as its serial port.
     pub path: PathBuf,
     /// Kept open, so that the line does not hang up between two programs that use it one after the other.
     pub(crate) _line: OwnedFd,
 }
 
 impl Pty {
+    /// Creates a pseudo-terminal in raw mode.
     pub fn open() -> io::Result<Pty> {
         let master = rustix::pty::openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
         rustix::pty::grantpt(&master)?;
@@ -29,7 +29,7 @@ impl Pty {
         let path = PathBuf::from(OsString::from_vec(rustix::pty::ptsname(&master, Vec::new())?.into_bytes()));
         let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
         let line = rustix::fs::open(&path, flags, Mode::empty())?;
-        // Otherwise it would echo what comes in until a program makes it raw.
+        // Disable echo now, before a program has put the port into raw mode.
         let mut settings = tcgetattr(&line)?;
         settings.make_raw();
         tcsetattr(&line, OptionalActions::Now, &settings)?;
@@ -37,11 +37,12 @@ impl Pty {
     }
 }
 
-/// What a serial port does when the signal at its other end falls: it hangs up for all who have it open, `line` included, and is
-/// there again at once. Not where its user has said that signals mean nothing (CLOCAL); false then. Needs CAP_SYS_ADMIN.
+/// Simulates carrier loss: hangs up every open descriptor of the port, which can be reopened immediately.
+///
+/// Does nothing and returns false if the port ignores modem signals (CLOCAL). Needs CAP_SYS_ADMIN.
 ///
 /// # Errors
-/// What the kernel said.
+/// Returns the kernel's error.
 pub fn lose_carrier(line: &impl AsFd) -> io::Result<bool> {
     if tcgetattr(line)?.control_modes.contains(ControlModes::CLOCAL) {
         return Ok(false);
@@ -51,8 +52,8 @@ pub fn lose_carrier(line: &impl AsFd) -> io::Result<bool> {
     if done == 0 { Ok(true) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The two ends of a null-modem cable. The cable is plugged while the caller copies bytes between the two masters,
-/// and pulled while it does not.
+/// Creates both ends of a simulated null-modem cable. It is connected for as long as the caller copies bytes between
+/// the master sides.
 pub fn null_modem() -> io::Result<[Pty; 2]> {
     Ok([Pty::open()?, Pty::open()?])
 }

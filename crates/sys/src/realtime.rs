@@ -1,5 +1,6 @@
-//! What makes a process punctual and hard to kill: locked memory, the FIFO class, fine timers.
-//! Every refusal names the right that is missing and what follows. Not here: clocks (`wait.rs`).
+//! Keeps a process on time and alive: locked memory, real-time scheduling, precise timers and OOM protection.
+//!
+//! Each error names the missing privilege and the consequence.
 
 use rustix::mm::MlockAllFlags;
 use rustix::process::{DumpableBehavior, Resource};
@@ -8,48 +9,48 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use thiserror::Error;
 
-/// The class is asked for with this when nothing else is said: above every ordinary thread, below the kernel's own
-/// interrupt threads (50).
+/// The default real-time priority: above every ordinary thread, below the kernel's interrupt threads (50).
 pub const FIFO_PRIORITY: u8 = 10;
 
-/// What could not be had. The process can go on without; the text is the one line to log.
+/// A setting that could not be applied. The process can continue without it, and should log the message.
 #[derive(Debug, Error)]
 pub enum RealtimeError {
     #[error(
-        "memory is not locked: {0}. Give the process CAP_IPC_LOCK (run as root) or LimitMEMLOCK=infinity; until then \
-         beats can be late when the machine swaps"
+        "memory is not locked: {0}. Heartbeats can be late when the system swaps; give the process CAP_IPC_LOCK \
+         (run as root) or set LimitMEMLOCK=infinity"
     )]
     Memory(#[source] io::Error),
     #[error(
-        "no real-time class: {0}. Give the process CAP_SYS_NICE (run as root) or LimitRTPRIO={1}; until then beats \
-         can be late on a busy machine"
+        "cannot use real-time scheduling: {0}. Heartbeats can be late under load; give the process CAP_SYS_NICE \
+         (run as root) or set LimitRTPRIO={1}"
     )]
     Fifo(#[source] io::Error, u8),
     #[error(
-        "no real-time class: the right is there, but this kernel (CONFIG_RT_GROUP_SCHED) gives the control group of this \
-         process no real-time budget. The highest ordinary priority is taken instead; beats can be late on a busy \
-         machine. A kernel without that option, or a budget in cpu.rt_runtime_us of the group, ends this"
+        "cannot use real-time scheduling: this process's cgroup has no real-time budget. Using nice -20 \
+         instead, so heartbeats can be late under load; set cpu.rt_runtime_us for the cgroup, or use a kernel \
+         without CONFIG_RT_GROUP_SCHED"
     )]
     Group,
-    #[error("timers stay coarse: {0}. Beats can be 50 microseconds late, nothing worse follows")]
+    #[error("cannot reduce the timer slack: {0}. Heartbeats can be 50 microseconds late, which is harmless")]
     Slack(#[source] io::Error),
-    #[error("the process stays dumpable: {0}. A core file could contain the cluster's keys")]
+    #[error("cannot disable core dumps: {0}. A core file could contain the cluster's keys")]
     Dumpable(#[source] io::Error),
     #[error(
-        "the out-of-memory score stays as it is: {0}. Lowering it needs CAP_SYS_RESOURCE (run as root, or \
-         OOMScoreAdjust= in the unit); when memory runs out, the kernel may end this process like any other"
+        "cannot lower the OOM score: {0}. The kernel may kill this process when memory runs out; give it \
+         CAP_SYS_RESOURCE (run as root) or set OOMScoreAdjust= in the unit"
     )]
     OutOfMemory(#[source] io::Error),
 }
 
 /// Locks the memory of this process, now and later, page by page as pages are first used (`MCL_ONFAULT`).
 ///
-/// Locking everything mapped instead would make the whole executable and every library resident: several MiB for code
-/// that never runs in heart, beyond the goal of 8 MiB for both processes. The price: the first use of a code page may
-/// still read it from the disk. The path of a beat is used from the first second on and so stays; slow work is in
-/// hands anyway. Children do not inherit the lock.
+/// Locking everything that is mapped would make the whole executable and every library resident: several MiB of code
+/// that the heart process never runs. In return, the first use of a code page may still read from disk. The heartbeat
+/// path is used from the start and so stays resident, and slow work is in the hands process. Children do not inherit
+/// the lock.
 ///
-/// Refused, and nothing locked, when the limit is finite: under one a later allocation would fail instead of swap.
+/// Fails without locking anything if the lock limit is finite, since later allocations would then fail instead of
+/// swapping.
 pub fn lock_memory() -> Result<(), RealtimeError> {
     let limit = rustix::process::getrlimit(Resource::Memlock);
     if limit.current.is_some() && !has_capability(rustix::thread::CapabilitySet::IPC_LOCK) {
@@ -60,8 +61,7 @@ pub fn lock_memory() -> Result<(), RealtimeError> {
         .map_err(|e| RealtimeError::Memory(e.into()))
 }
 
-/// The threads of the root group, where the processor controller has a hierarchy of its own (cgroup v1). There a thread
-/// can leave its group without leaving its unit.
+/// The task list of the root cgroup of the v1 CPU controller. A thread can move there without leaving its systemd unit.
 const ROOT_GROUP: &str = "/sys/fs/cgroup/cpu/tasks";
 
 /// Puts the calling thread into SCHED_FIFO at `priority` (1 to 99, [`FIFO_PRIORITY`] when `None`). Children begin in
@@ -78,18 +78,18 @@ fn fifo_or_nice(priority: u8, root_group: &Path) -> Result<(), RealtimeError> {
     if refused.kind() != io::ErrorKind::PermissionDenied || !allowed {
         return Err(RealtimeError::Fifo(refused, priority));
     }
-    // It is the group that has no budget, not the process that has no right.
-    // The file is the kernel's: where it does not exist none is made.
+    // The process has the privilege, so its cgroup must lack a real-time budget. Try the root cgroup, without creating
+    // its file.
     let left = std::fs::OpenOptions::new().write(true).open(root_group).and_then(|mut tasks| tasks.write_all(b"0"));
     if left.and_then(|()| schedule(libc::SCHED_FIFO, priority)).is_ok() {
         return Ok(());
     }
-    // Reset on fork holds for this too: no service inherits it.
+    // Fall back to nice -20. Reset-on-fork keeps services from inheriting it.
     let _ = schedule(libc::SCHED_OTHER, 0).and_then(|()| Ok(rustix::process::setpriority_process(None, -20)?));
     Err(RealtimeError::Group)
 }
 
-/// Gives the calling thread a class, which its children do not inherit.
+/// Sets the calling thread's scheduling policy, which its children do not inherit.
 fn schedule(class: libc::c_int, priority: u8) -> io::Result<()> {
     let mut param = ZERO_PARAM;
     param.sched_priority = i32::from(priority);
@@ -122,7 +122,7 @@ pub fn timer_slack_1ns() -> Result<(), RealtimeError> {
     rustix::thread::set_current_timer_slack(NonZeroU64::new(1)).map_err(|e| RealtimeError::Slack(e.into()))
 }
 
-/// No core file and no other process of the same user shall read our memory: keys are in it.
+/// Disables core dumps and ptrace by the same user, because the process's memory contains keys.
 pub fn undumpable() -> Result<(), RealtimeError> {
     rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(|e| RealtimeError::Dumpable(e.into()))
 }
@@ -133,7 +133,7 @@ pub fn oom_score_adj(score: i16) -> Result<(), RealtimeError> {
     std::fs::write("/proc/self/oom_score_adj", score.to_string()).map_err(RealtimeError::OutOfMemory)
 }
 
-/// The root of a container has all rights there, and none on the machine.
+/// Whether the process has the capability on the host. Capabilities in a container's user namespace do not count.
 fn has_capability(wanted: rustix::thread::CapabilitySet) -> bool {
     let ids = std::fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
     let is_of_machine = ids.is_empty() || ids.split_whitespace().eq(["0", "0", "4294967295"]);

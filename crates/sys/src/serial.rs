@@ -1,5 +1,4 @@
-//! A serial line as a medium of the heartbeat: raw bytes, eight bits, never waiting (WIRE 10).
-//! Not here: frames, the pace of writing, what to do when the line is stuck.
+//! A serial port as a heartbeat link: raw, eight bits, non-blocking.
 
 mod lock;
 mod power;
@@ -22,12 +21,11 @@ use std::sync::atomic::Ordering;
 /// The speeds that Heartbeat accepts.
 pub const BAUDS: [u32; 7] = [9600, 19200, 38400, 57600, 115_200, 230_400, 460_800];
 
-/// An open line; ours alone among programs that respect lock files. Readable in the sense of `poll` when something came; it
-/// never says when there is room to write.
+/// An open and locked serial port. `poll` reports it as readable when data have arrived, but never as writable.
 #[derive(Debug)]
 pub struct SerialLink {
     fd: OwnedFd,
-    /// What came, without waiting for the kernel.
+    /// The bytes received by the reader thread, which can be read without blocking.
     incoming: Incoming,
     path: PathBuf,
     baud: u32,
@@ -36,16 +34,17 @@ pub struct SerialLink {
 }
 
 impl SerialLink {
-    /// Opens `path` at `baud` (one of [`BAUDS`]) and throws away what older owners left in both directions. Lines
-    /// without a modem's carrier are fine, but do not report power. Hardware handshake is asked for, as Heartbeat does. No break is sent:
-    /// it would hold the caller up for a quarter of a second.
+    /// Opens `path` at `baud` (one of [`BAUDS`]) and discards stale data in both directions.
+    ///
+    /// A port without carrier works, but cannot report power failures. Hardware flow control is enabled, as in
+    /// Heartbeat. No break is sent, because that would block for a quarter of a second.
     pub fn open(path: &Path, baud: u32) -> io::Result<SerialLink> {
         SerialLink::open_locking(path, baud, &lock::DIRECTORIES)
     }
 
     fn open_locking<D: AsRef<Path>>(path: &Path, baud: u32, lock_dirs: &[D]) -> io::Result<SerialLink> {
         if !BAUDS.contains(&baud) {
-            let text = format!("{baud} is no speed of a serial line here; take one of {BAUDS:?}");
+            let text = format!("unsupported baud rate {baud}; use one of {BAUDS:?}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let lock = Lock::take(path, lock_dirs)?;
@@ -61,26 +60,28 @@ impl SerialLink {
         Ok(SerialLink { fd, incoming, path, baud, lock })
     }
 
-    /// The same line once more after it has hung up. Its power signal is trusted again a little later, so that a loose contact
-    /// costs no more than a hang-up every two seconds.
+    /// Reopens the port after a hang-up. Carrier monitoring resumes after a delay, so that a loose contact causes at
+    /// most one hang-up every two seconds.
     ///
     /// # Errors
-    /// As [`SerialLink::open`]; the line is free then.
+    /// As [`SerialLink::open`]. The lock is then released.
     pub fn open_again(self) -> io::Result<SerialLink> {
         let SerialLink { fd, incoming, path, baud, lock } = self;
-        // An adapter that comes back gets its old name only when nobody holds that any more.
+        // Close first: a replugged USB adapter gets its old name only if the old device is no longer open.
         drop((fd, incoming));
         SerialLink::begin(path, baud, lock, true)
     }
 
-    /// The line hangs up when the machine at the other end loses its power, or when the cable is pulled. Known from its opening
-    /// on if the signal is up then, and otherwise with the first bytes that come while it is.
+    /// Whether the port will hang up when the peer loses power or the cable is pulled. This becomes true if the carrier
+    /// is up when the port is opened or when data arrive.
     pub fn reports_power(&self) -> bool {
         self.incoming.powered.load(Ordering::Relaxed)
     }
 
-    /// How many bytes came; `None` when there are none now. A hang-up (the other machine without power, adapter or cable
-    /// unplugged, other end of a pseudo-terminal closed) is an error: open the line anew.
+    /// Reads the available bytes and returns their number, or `None` if there are none.
+    ///
+    /// A hang-up (peer without power, cable or adapter unplugged, pseudo-terminal closed) is an error, after which the
+    /// port must be reopened.
     pub fn read(&mut self, buf: &mut [u8]) -> io::Result<Option<usize>> {
         match rustix::io::read(&self.incoming.bytes, &mut *buf) {
             Ok(0) if buf.is_empty() => Ok(None),
@@ -91,7 +92,7 @@ impl SerialLink {
         }
     }
 
-    /// Takes as many bytes as have room now; 0 when there is none.
+    /// Writes as many bytes as fit without blocking, which may be none.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match rustix::io::write(&self.fd, bytes) {
             Ok(n) => Ok(n),
@@ -101,13 +102,13 @@ impl SerialLink {
         }
     }
 
-    /// A byte goes between a start and a stop bit.
+    /// The throughput in bytes per second. Each byte takes ten bits, including start and stop bit.
     pub fn bytes_per_s(&self) -> u32 {
         self.baud / 10
     }
 
-    /// Bytes taken by [`SerialLink::write`] that have not left yet. One that does not fall means that the other end
-    /// does not take them (cable pulled with handshake on, or nobody there).
+    /// The number of written bytes not yet transmitted. If it does not fall, flow control is blocking: the cable is
+    /// unplugged or the peer is not reading.
     pub fn queued_output(&self) -> io::Result<usize> {
         let mut queued: libc::c_int = 0;
         // SAFETY: TIOCOUTQ writes one int, which lives through the call.
@@ -118,7 +119,7 @@ impl SerialLink {
         Ok(usize::try_from(queued).unwrap_or(0))
     }
 
-    /// Throws away what has not left yet, so that a stuck line does not deliver old beats later.
+    /// Discards untransmitted bytes, so that a stuck link does not deliver stale heartbeats later.
     pub fn discard_output(&mut self) -> io::Result<()> {
         Ok(tcflush(&self.fd, QueueSelector::OFlush)?)
     }
@@ -129,7 +130,7 @@ impl SerialLink {
     }
 
     fn hung_up(&self) -> io::Error {
-        let text = format!("the serial line {} has hung up", self.path.display());
+        let text = format!("serial port {} has hung up", self.path.display());
         io::Error::new(io::ErrorKind::BrokenPipe, text)
     }
 }
@@ -140,11 +141,10 @@ impl AsFd for SerialLink {
     }
 }
 
-/// What the other machine, or the plug, puts on the lines of that port now; `None` where it has no such lines. A program that
-/// uses the port is not disturbed.
+/// Reads the modem signals of a port without disturbing a program that uses it. `None` if the port has none.
 ///
 /// # Errors
-/// In words: the port cannot be opened.
+/// Fails with advice for the operator if the port cannot be opened.
 pub fn look(path: &Path) -> io::Result<Option<Signals>> {
     open(path, OFlags::RDONLY).and_then(|line| power::signals(&line)).map_err(|e| in_words(path, &e))
 }
@@ -160,7 +160,7 @@ fn settle(fd: &OwnedFd, baud: u32) -> io::Result<()> {
     match tcsetattr(fd, OptionalActions::Now, &line) {
         Ok(()) => Ok(()),
         Err(Errno::INVAL) => {
-            // Some adapters have no handshake wires and say so.
+            // Some adapters reject hardware flow control.
             line.control_modes.remove(ControlModes::CRTSCTS);
             Ok(tcsetattr(fd, OptionalActions::Now, &line)?)
         }
@@ -170,7 +170,7 @@ fn settle(fd: &OwnedFd, baud: u32) -> io::Result<()> {
 
 fn make_raw(line: &mut Termios, baud: u32) -> io::Result<()> {
     line.make_raw();
-    // A break and a byte with a framing fault say nothing: dropped here, the frame's digest finds the gap.
+    // Ignore breaks and bytes with framing errors. The frame's digest detects the loss.
     line.input_modes |= InputModes::IGNBRK | InputModes::IGNPAR;
     let off = ControlModes::CSTOPB | ControlModes::PARENB | ControlModes::HUPCL | ControlModes::CSIZE;
     line.control_modes.remove(off);
@@ -182,13 +182,13 @@ fn make_raw(line: &mut Termios, baud: u32) -> io::Result<()> {
 
 fn in_words(path: &Path, e: &io::Error) -> io::Error {
     let cure = match e.raw_os_error() {
-        Some(libc::ENOENT) => "there is no such device; is the adapter plugged?",
+        Some(libc::ENOENT) => "there is no such device; check that the adapter is plugged in",
         Some(libc::EACCES | libc::EPERM) => "run as root or join the group dialout",
-        Some(libc::EBUSY) => "another program has it to itself",
-        Some(libc::ENOTTY | libc::EIO) => "it is no working serial line; a port without hardware looks like this too",
-        _ => "look at it with `stty -F`",
+        Some(libc::EBUSY) => "another program has exclusive access to it",
+        Some(libc::ENOTTY | libc::EIO) => "it is not a serial port, or has no hardware behind it",
+        _ => "check it with `stty -F`",
     };
-    io::Error::new(e.kind(), format!("cannot use {} as a serial line: {e}; {cure}", path.display()))
+    io::Error::new(e.kind(), format!("cannot open serial port {}: {e}; {cure}", path.display()))
 }
 
 #[cfg(test)]

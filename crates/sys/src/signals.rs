@@ -1,7 +1,4 @@
-//! Signals as a readable descriptor, so that the loop meets them like any other input. A handler writes into a pipe. With
-//! signalfd they would have to be blocked, and every program that is started from here would inherit that: a service that
-//! does not unblock TERM never hears `systemctl stop`.
-//! Not here: sending signals (`spawn.rs`), what a signal means.
+//! Delivers signals through a readable descriptor, so that a poll loop handles them like any other input.
 
 use rustix::io::Errno;
 use rustix::pipe::PipeFlags;
@@ -10,7 +7,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::sync::atomic::{AtomicI32, Ordering};
 
-/// The signals a daemon of ours listens to or sends.
+/// The signals that Systole handles or sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Signal {
     /// TERM
@@ -73,8 +70,8 @@ impl Signal {
 
 /// The one reader of signals in this process.
 ///
-/// A handler and a pipe, not signalfd: signalfd needs the signals blocked, `std::process::Command` hands its caller's
-/// mask on, and every service started by us would then be deaf to TERM. Handlers end at exec by themselves.
+/// A handler writes each signal to a pipe. signalfd would need the signals blocked, and `std::process::Command` passes
+/// the mask on, so every service that we start would ignore TERM. Handlers are reset by exec.
 #[derive(Debug)]
 pub struct Signals {
     reader: OwnedFd,
@@ -82,7 +79,7 @@ pub struct Signals {
     _writer: OwnedFd,
 }
 
-/// Where the handler writes; -1 when nobody listens.
+/// The descriptor that the handler writes to, or -1 if there is no reader.
 static WRITER: AtomicI32 = AtomicI32::new(-1);
 
 impl Signals {
@@ -95,7 +92,7 @@ impl Signals {
             let text = "signals are already read elsewhere in this process";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
         }
-        // From here on dropping it stops the handler, also when a signal is refused below.
+        // Build the value first, so that an error below drops it and detaches the handler.
         let opened = Signals { reader, _writer: writer };
         for signal in signals {
             catch(signal.number())?;
@@ -105,7 +102,7 @@ impl Signals {
     }
 
     /// The next signal that arrived; `None` when there is none now.
-    #[expect(clippy::should_implement_trait, reason = "`None` means not now, an iterator's means never again")]
+    #[expect(clippy::should_implement_trait, reason = "unlike in an iterator, `None` is not final")]
     pub fn next(&mut self) -> Option<Signal> {
         let mut number = [0_u8];
         loop {
@@ -129,7 +126,7 @@ impl Drop for Signals {
     }
 }
 
-/// Runs between any two instructions of the process: one write, errno as it was, nothing else.
+/// The signal handler. It must be async-signal-safe, so it only writes one byte and preserves errno.
 extern "C" fn on_signal(number: libc::c_int) {
     let fd = WRITER.load(Ordering::SeqCst);
     if fd < 0 {

@@ -1,5 +1,4 @@
-//! The socket between the two processes, and reaching a process and all it has started.
-//! Not here: starting programs (`std::process::Command` does), what is said over the socket.
+//! The socket pair between the heart and hands processes, and helpers to monitor and signal child processes.
 
 use crate::signals::Signal;
 use rustix::io::Errno;
@@ -19,15 +18,16 @@ pub fn bridge_pair() -> io::Result<(UnixStream, OwnedFd)> {
     Ok((ours, theirs.into()))
 }
 
-/// In the child: takes the socket away from standard input, closed on exec, and puts `/dev/null` there, so that no
-/// program started later can speak into the bridge. Errors when standard input is no stream socket.
+/// Takes the bridge socket from standard input and puts `/dev/null` there, so that programs started later cannot write
+/// to it. Fails if standard input is not a Unix stream socket.
 pub fn bridge_from_stdin() -> io::Result<UnixStream> {
     take_over(rustix::stdio::stdin(), |null| Ok(rustix::stdio::dup2_stdin(null)?))
 }
 
 fn take_over<Fd: AsFd>(from: Fd, replace: impl FnOnce(OwnedFd) -> io::Result<()>) -> io::Result<UnixStream> {
     let no_bridge = |_| {
-        let text = "standard input is not the socket of a parent: this process is started by systoled, not by hand";
+        let text =
+            "standard input is not a Unix socket: this internal process must be started by systoled, not by hand";
         io::Error::new(io::ErrorKind::InvalidInput, text)
     };
     let domain = rustix::net::sockopt::socket_domain(&from).map_err(no_bridge)?;
@@ -63,9 +63,9 @@ pub fn kill_group(leader: u32, signal: Signal) -> io::Result<bool> {
     }
 }
 
-/// Zero and one are refused: as a group they would mean ourselves and everybody.
+/// Validates a process ID. As process groups, 0 would mean our own and 1 all processes.
 fn process_id(pid: u32) -> io::Result<Pid> {
-    let wrong = || io::Error::new(io::ErrorKind::InvalidInput, format!("{pid} is no process of ours"));
+    let wrong = || io::Error::new(io::ErrorKind::InvalidInput, format!("{pid} is not a valid child process ID"));
     let raw = i32::try_from(pid).map_err(|_| wrong())?;
     if raw <= 1 {
         return Err(wrong());

@@ -1,6 +1,5 @@
 //! Half-open TCP probes over IPv4 and IPv6. A raw socket sends a SYN; the kernel knows no such connection, and resets the
 //! server's SYN-ACK. The handshake never completes, so the server's program sees nothing.
-//! Not here: when to probe, and what silence means.
 
 use crate::icmp::checksum;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -10,21 +9,21 @@ use std::net::{IpAddr, SocketAddr};
 const SYN: u8 = 0x02;
 const RST: u8 = 0x04;
 const ACK: u8 = 0x10;
-/// A header with one option.
+/// The length of a TCP header with one option.
 const LENGTH: u8 = 24;
 /// A maximum segment size of 1220 bytes. Some firewalls drop a SYN without this option.
 const MSS_OPTION: [u8; 4] = [2, 4, 0x04, 0xc4];
 /// The most packets read in one call, so that a flood cannot hold the caller.
 const BURST: usize = 256;
 
-/// The answer of a port.
+/// The state of a TCP port, according to its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PortState {
     Open,
     Closed,
 }
 
-/// Probes the ports of one host. No call waits.
+/// Probes the TCP ports of one host without blocking.
 #[derive(Debug)]
 pub struct SynProbe {
     raw: Socket,
@@ -36,7 +35,7 @@ pub struct SynProbe {
 }
 
 impl SynProbe {
-    /// `from` is an address of this machine on `interface`. `sequence` should be random. Needs CAP_NET_RAW.
+    /// Prepares probes from the local address `from` on `interface`. `sequence` should be random. Needs CAP_NET_RAW.
     ///
     /// # Errors
     /// The kernel refuses a socket, or has no route.
@@ -88,7 +87,7 @@ impl SynProbe {
     }
 
     fn answer(&self, packet: &[u8]) -> Option<(u16, PortState)> {
-        // Only IPv4 delivers its own header.
+        // A raw socket delivers the IP header only for IPv4.
         let start = if self.to.is_ipv4() { usize::from(packet.first()? & 0x0f) * 4 } else { 0 };
         let segment = packet.get(start..)?;
         let acknowledged = u32::from_be_bytes(*segment.get(8..)?.first_chunk()?);

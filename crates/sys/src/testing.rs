@@ -1,4 +1,4 @@
-//! For our own tests: a private network, made and left by the thread that runs the test.
+//! Test helpers: private network namespaces connected by a veth pair.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use crate::wait::{PollFd, PollFlags, poll};
@@ -7,8 +7,7 @@ use std::process::Command;
 use std::sync::mpsc::{Sender, channel};
 use std::time::{Duration, Instant};
 
-/// Runs `body` in a thread with an empty network namespace of its own, which ends with the thread. What is missing
-/// makes the test fail with the reason.
+/// Runs `body` in a thread with its own empty network namespace. Fails with an explanation if it lacks the privilege.
 pub(crate) fn in_private_network(body: impl FnOnce() + Send + 'static) {
     let thread = std::thread::spawn(move || {
         #[allow(deprecated)]
@@ -21,7 +20,7 @@ pub(crate) fn in_private_network(body: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// Runs `ip` with these words, in the namespace of the calling thread.
+/// Runs `ip` with these arguments in the calling thread's namespace.
 pub(crate) fn ip(words: &str) -> String {
     let out = Command::new("ip").args(words.split_whitespace()).output().expect("this test needs iproute2");
     assert!(out.status.success(), "ip {words}: {}", String::from_utf8_lossy(&out.stderr));
@@ -30,7 +29,7 @@ pub(crate) fn ip(words: &str) -> String {
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A second machine: a thread in a network namespace of its own that does what it is told. It ends when dropped.
+/// A simulated second host: a thread that runs jobs in its own network namespace until dropped.
 #[derive(Debug)]
 pub(crate) struct Machine {
     jobs: Sender<Job>,
@@ -50,7 +49,7 @@ impl Machine {
         Machine { jobs, thread: told.recv().expect("the second machine did not start") }
     }
 
-    /// Runs `job` over there and gives its result. Sockets opened there stay there.
+    /// Runs `job` on this host and returns its result. Sockets that it opens belong to the host's namespace.
     pub fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
         let (tell, told) = channel();
         self.jobs.send(Box::new(move || tell.send(job()).unwrap())).unwrap();
@@ -58,7 +57,8 @@ impl Machine {
     }
 }
 
-/// A cable from this machine's `left`, 10.9.0.1/24 and fd09::1/64, to the `right` of the machine given back, with 2.
+/// Creates a second host behind a veth pair. The local end `left` has 10.9.0.1/24 and fd09::1/64; the addresses of
+/// `right` end in 2.
 pub(crate) fn cable() -> Machine {
     let machine = Machine::start();
     ip("link set lo up");
@@ -85,7 +85,7 @@ pub(crate) fn await_carrier(other: &Machine) {
 /// Only a test that hangs waits this long.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
-/// Waits until `ready` gives something; asks again whenever `fd` is readable.
+/// Waits until `ready` returns a value, retrying whenever `fd` is readable.
 pub(crate) fn wait_for<T>(fd: &impl AsFd, mut ready: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {

@@ -1,5 +1,4 @@
-//! Datagram media of the heartbeat: broadcast, multicast and unicast, bound to one interface (WIRE 10).
-//! Not here: frames, authentication, which link a frame counts for.
+//! UDP heartbeat links (broadcast, multicast and unicast), each bound to one interface.
 
 mod batch;
 mod caller;
@@ -20,31 +19,29 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// One datagram that arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Received {
-    /// When the kernel took it in, on CLOCK_MONOTONIC ([`wait::monotonic_ns`]); not when we came to read it.
+    /// The kernel's arrival time, on CLOCK_MONOTONIC ([`wait::monotonic_ns`]).
     pub at_ns: u64,
     pub from: SocketAddr,
 }
 
-/// A way to the peers through one interface. Two sockets, as Heartbeat has them: it sends from a port of its own and
-/// receives on the common one.
+/// A UDP link on one interface. Like Heartbeat, it sends from an ephemeral port and receives on the cluster's port.
 ///
-/// An interface that disappears makes `send` fail (ENODEV, ENETDOWN, ENETUNREACH); the kernel tells a receiver
-/// nothing. After such an error the link is to be opened anew, as an interface of the same name is another one. Opening one
-/// may wait: for a lock of the kernel, and that for a driver.
+/// If the interface disappears, `send` fails (ENODEV, ENETDOWN, ENETUNREACH), but receiving does not. Reopen the link
+/// then, since a new interface of the same name has another index. Opening may block on a kernel lock that a driver
+/// holds.
 #[derive(Debug)]
 pub struct UdpLink {
     /// `None` for a unicast link that shares another one's socket.
     receiver: Option<receive::Receiver>,
     sender: socket2::Socket,
     to: SocketAddr,
-    /// A unicast link to another machine: that may refuse.
+    /// Whether ICMP errors are collected, which is so for a unicast link to another host.
     refusals: bool,
 }
 
 impl UdpLink {
-    /// `bcast device`: to the broadcast address of the interface; that of a network in which it has only `services`, which
-    /// are here today and elsewhere tomorrow, if there is nothing else. Our own frames do not come back: each would wake
-    /// its sender once more.
+    /// Opens a `bcast` link. The broadcast address comes from the node's own addresses if possible, because the
+    /// addresses in `services` can move away. Our own broadcasts are filtered out to avoid needless wake-ups.
     pub fn bcast(device: &str, port: u16, services: &[IpAddr]) -> io::Result<UdpLink> {
         let to = SocketAddr::from((open::broadcast_address(device, services)?, port));
         let receiver = open::receiver(device, SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), open::Share::Address)?;
@@ -94,18 +91,18 @@ impl UdpLink {
         UdpLink::unicast(device, scoped(peer, open::index(device)?), any)
     }
 
-    /// For a second peer on the device and port of a unicast link: from now on this one receives nothing, since the kernel
-    /// would spread datagrams over both. What the peer says arrives at the other one; tell the links apart by
-    /// [`Received::from`] and [`UdpLink::peer`].
+    /// Closes the receiving socket, for a second unicast peer on the same device and port. All datagrams then arrive on
+    /// the first link; match [`Received::from`] with [`UdpLink::peer`] to tell them apart.
     #[must_use]
     pub fn sending_only(self) -> UdpLink {
         UdpLink { receiver: None, ..self }
     }
 
-    /// Leaves the IPv4 multicast group and joins it again, which tells the switches. It may wait, so it is done elsewhere.
+    /// Returns a task that leaves and rejoins the IPv4 multicast group, to refresh snooping switches. It may block, so
+    /// run it in another thread.
     ///
     /// # Errors
-    /// No more descriptors.
+    /// Fails if the socket cannot be duplicated.
     pub fn joining_anew(&self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + 'static> {
         let socket = socket2::Socket::from(self.as_fd().try_clone_to_owned()?);
         let (group, device) = (self.to.ip(), socket.device()?);
@@ -128,16 +125,16 @@ impl UdpLink {
         self.receiver.is_some()
     }
 
-    /// Gives `each` the datagrams that wait, as many as the batch holds. True: it was full, so more may wait.
+    /// Calls `each` for up to one batch of waiting datagrams. Returns true if the batch was full, so more may be
+    /// waiting.
     pub fn receive(&mut self, batch: &mut Batch, each: impl FnMut(&[u8], Received)) -> io::Result<bool> {
         self.receiver.as_mut().map_or(Ok(false), |r| r.receive(batch, each))
     }
 
-    /// Sends one datagram. `false` when the interface's queue is full, or a firewall of this machine keeps it: the datagram is
-    /// lost, the link is not, and what others say still arrives.
+    /// Sends one datagram. Returns `false` if a full queue or the local firewall dropped it; the link stays usable.
     pub fn send(&self, bytes: &[u8]) -> io::Result<bool> {
         let sent = match self.sender.send_to(bytes, &self.to.into()) {
-            // What the other machine has said of an earlier datagram comes in the place of this one.
+            // The error may be a pending ICMP error for an earlier datagram, so retry once.
             Err(_) if self.refusals => self.sender.send_to(bytes, &self.to.into()),
             sent => sent,
         };
@@ -148,7 +145,7 @@ impl UdpLink {
         }
     }
 
-    /// Has the machine at the other end of a unicast link said since the last look that nobody there has the port open?
+    /// Whether an ICMP port unreachable has arrived on this unicast link since the last call.
     pub fn was_refused(&self) -> bool {
         self.refusals && refusals::take(&self.sender)
     }
@@ -167,7 +164,7 @@ impl UdpLink {
 }
 
 impl AsFd for UdpLink {
-    /// The receiving socket; for a link that does not receive its sending one, which is never readable.
+    /// The receiving socket. A send-only link returns its sending socket, which is never readable.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.receiver.as_ref().map_or_else(|| self.sender.as_fd(), |r| r.as_fd())
     }

@@ -1,5 +1,4 @@
-//! Clocks, the timer and the wait of a loop that must be punctual: everything a `poll` loop turns around.
-//! Not here: what the loop does; signals (`signals.rs`).
+//! Clocks, a timer and `poll`: the building blocks of a real-time event loop.
 
 use rustix::event::Timespec;
 use rustix::io::Errno;
@@ -41,7 +40,7 @@ fn timespec(ns: u64) -> Timespec {
     Timespec { tv_sec: (ns / NS_PER_S) as _, tv_nsec: (ns % NS_PER_S) as _ }
 }
 
-/// A timerfd on CLOCK_MONOTONIC with absolute moments. Readable from the set moment on, until armed anew.
+/// A timerfd with absolute deadlines on CLOCK_MONOTONIC. It is readable from the deadline until it is armed again.
 #[derive(Debug)]
 pub struct Timer(OwnedFd);
 
@@ -66,9 +65,8 @@ impl AsFd for Timer {
     }
 }
 
-/// Waits until one of `fds` is ready or the time is over (`None`: without end). Returns how many are ready; an
-/// interrupting signal counts as 0, so that the caller simply turns again. With several moments to keep, a [`Timer`]
-/// among `fds` is more exact than `timeout`.
+/// Waits until one of `fds` is ready or the timeout expires, and returns how many are ready. An interrupting signal
+/// returns 0. A [`Timer`] among `fds` is more precise than `timeout`.
 pub fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> io::Result<usize> {
     let timeout = timeout.map(|d| timespec(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)));
     match rustix::event::poll(fds, timeout.as_ref()) {
@@ -83,12 +81,12 @@ pub fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> io::Result<usi
     }
 }
 
-/// There is something to read, be it only the end or an error.
+/// Whether a read would return data, end of file or an error without blocking.
 pub fn readable(fd: &PollFd<'_>) -> bool {
     fd.revents().intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR)
 }
 
-/// Writing would not block, or would say what is wrong.
+/// Whether a write would succeed or fail without blocking.
 pub fn writable(fd: &PollFd<'_>) -> bool {
     fd.revents().intersects(PollFlags::OUT | PollFlags::HUP | PollFlags::ERR)
 }

@@ -1,6 +1,4 @@
-//! The kernel's watchdog: once its device is open, it must be written to regularly, or the machine
-//! restarts.
-//! Not here: how often, and in which thread.
+//! The kernel watchdog, which reboots the host unless its open device is written to regularly.
 
 mod driver;
 mod look;
@@ -28,48 +26,54 @@ struct Support {
 const GET_SUPPORT: Opcode = opcode::read::<Support>(b'W', 0);
 const SET_TIMEOUT: Opcode = opcode::read_write::<i32>(b'W', 6);
 const GET_TIMEOUT: Opcode = opcode::read::<i32>(b'W', 7);
-/// `WDIOF_MAGICCLOSE`: without the letter V before the close, the watchdog goes on.
+/// `WDIOF_MAGICCLOSE`: the watchdog keeps running after a close unless `V` was written first.
 const MAGIC_CLOSE: u32 = 0x0100;
 
-/// Why a device is not what a `watchdog` line promises. Each sentence goes on after the name of the device.
+/// A problem with the configured watchdog device. Each message is meant to follow the device's path.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Flaw {
-    #[error("does not exist: nothing restarts this machine when it hangs")]
+    #[error("does not exist, so this node will not reboot if it hangs")]
     Missing,
-    #[error("is no watchdog device: nothing restarts this machine when it hangs")]
+    #[error("is not a watchdog device, so this node will not reboot if it hangs")]
     Other,
-    #[error("is a pipe: its reader sees what a device would get, and nothing restarts this machine")]
+    #[error("is a named pipe, which is useful for testing but cannot reboot this node")]
     Pipe,
-    #[error("is in use by systemd, which restarts this machine itself when it hangs")]
+    #[error("is in use by systemd, which already reboots this node if it hangs")]
     Systemd,
     #[error("is in use by {0}: systoled cannot use it")]
     Busy(String),
     #[error("cannot be opened: {0}")]
     Refused(String),
-    #[error("cannot be stopped once it runs (nowayout): this machine restarts soon after systoled was stopped")]
+    #[error("cannot be disabled once started (nowayout), so this node will reboot soon after systoled stops")]
     NoWayOut,
-    #[error("also stops when systoled is killed (no magic close): it helps only when the whole machine hangs")]
+    #[error(
+        "is disabled when systoled is killed (no magic close), so it will not reboot this node after a daemon \
+         crash"
+    )]
     NoMagicClose,
 }
 
 impl Flaw {
-    /// What to do.
+    /// Advice on how to fix the problem.
     pub fn cure(&self) -> &'static str {
         match self {
             Flaw::Missing => {
-                "this kernel has no softdog, which systoled would load itself: load the driver of the mainboard, for every start by \
-                 its name in a file of /etc/modules-load.d"
+                "this kernel has no softdog module; load the hardware watchdog's driver, and list it in \
+                 /etc/modules-load.d so that it loads at boot"
             }
-            Flaw::Other | Flaw::Pipe => "name the device of the kernel: watchdog /dev/watchdog",
+            Flaw::Other | Flaw::Pipe => "use the kernel's watchdog device: watchdog /dev/watchdog",
             Flaw::Systemd => {
-                "delete this line; or take the device from systemd (RuntimeWatchdogSec=off in /etc/systemd/system.conf)"
+                "remove the watchdog line from ha.cf, or set RuntimeWatchdogSec=off in /etc/systemd/system.conf"
             }
-            Flaw::Busy(_) => "end that program, or delete this line",
-            Flaw::Refused(_) => "run systoled as root, or delete this line",
+            Flaw::Busy(_) => "stop that program, or remove the watchdog line from ha.cf",
+            Flaw::Refused(_) => "run systoled as root, or remove the watchdog line from ha.cf",
             Flaw::NoWayOut => {
-                "load its driver with nowayout=0 (options DRIVER nowayout=0 in /etc/modprobe.d), or delete this line"
+                "load the driver with nowayout=0 (options DRIVER nowayout=0 in /etc/modprobe.d), or remove the \
+                 watchdog line from ha.cf"
             }
-            Flaw::NoMagicClose => "another driver may know it, softdog does; nothing has to be done",
+            Flaw::NoMagicClose => {
+                "no action is required; to cover crashes too, use a driver with magic close, such as softdog"
+            }
         }
     }
 }
@@ -82,14 +86,14 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Opens and thereby starts it, with that timeout if the driver takes it. A named pipe is taken too: it restarts
-    /// nothing, and its reader sees what a device would.
+    /// Opens and starts the watchdog, with the given timeout if the driver accepts it. A named pipe is accepted for
+    /// testing: its reader sees the keep-alives.
     ///
     /// # Errors
-    /// What is wrong with the device; it was not started.
+    /// Returns the problem with the device. The watchdog is then not running.
     pub fn open(path: &Path, timeout: Duration) -> Result<Watchdog, Flaw> {
         let kind = path.metadata().map_err(|error| refused(path, &error))?.file_type();
-        // A byte written to a disk or a file would be damage.
+        // Writing keep-alives to a disk or a regular file would corrupt it.
         if !kind.is_char_device() && !kind.is_fifo() {
             return Err(Flaw::Other);
         }
@@ -110,23 +114,23 @@ impl Watchdog {
         Ok(Watchdog { file, timeout: Duration::from_secs(u64::try_from(seconds).unwrap_or_default().max(1)) })
     }
 
-    /// The timeout in force, which may be another one than was asked for.
+    /// The effective timeout, which may differ from the requested one.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Gives the machine another timeout to live.
+    /// Resets the watchdog timer.
     ///
     /// # Errors
-    /// Of the driver.
+    /// Returns the driver's error.
     pub fn feed(&mut self) -> io::Result<()> {
         self.file.write_all(b"\0")
     }
 
-    /// Stops it. Dropped without this it goes on, and the machine restarts.
+    /// Stops the watchdog. If it is dropped without this call, it keeps running and reboots the host.
     ///
     /// # Errors
-    /// Of the driver; then it goes on.
+    /// Returns the driver's error, in which case the watchdog keeps running.
     pub fn close(mut self) -> io::Result<()> {
         self.file.write_all(b"V")
     }
@@ -135,7 +139,7 @@ impl Watchdog {
 fn refused(path: &Path, error: &io::Error) -> Flaw {
     match error.kind() {
         ErrorKind::NotFound => Flaw::Missing,
-        // The driver's device is there, the driver is not.
+        // The device node exists, but its driver is not loaded.
         _ if matches!(error.raw_os_error(), Some(libc::ENODEV | libc::ENXIO)) => Flaw::Missing,
         ErrorKind::ResourceBusy => look(path)
             .filter(|flaw| matches!(flaw, Flaw::Systemd | Flaw::Busy(_)))

@@ -1,5 +1,4 @@
-//! The bytes of announcements and questions, fixed layouts all (RFC 826, RFC 5227, RFC 4861, RFC 4862).
-//! Not here: sending them.
+//! Builds ARP and neighbour discovery frames (RFC 826, RFC 5227, RFC 4861, RFC 4862).
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -18,23 +17,23 @@ const OVERRIDE: u8 = 0x20;
 const SOURCE_LINK_ADDRESS: u8 = 1;
 const TARGET_LINK_ADDRESS: u8 = 2;
 
-/// Sender and target are the same address: "`ip` is at `mac`".
+/// Builds a gratuitous ARP, in which sender and target address are both `ip`.
 pub(crate) fn gratuitous_arp(mac: [u8; 6], ip: Ipv4Addr, operation: u8) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     arp_head(&mut frame, mac, operation);
     frame.extend(ip.octets());
-    // In a request the hardware address is what is being asked for.
+    // A request leaves the target hardware address empty.
     frame.extend(if operation == ARP_REQUEST { [0; 6] } else { mac });
     frame.extend(ip.octets());
     frame
 }
 
-/// Stands in a question where the hardware address that is asked for would stand, which nobody reads there: another Systole sees by
-/// it that this machine is about to take the address.
+/// A marker in the otherwise unused target hardware address of an ARP request. It tells other Systole nodes that the
+/// sender is about to take the address.
 pub(crate) const TAKES: [u8; 6] = *b"\x02SYSTO";
 
-/// The ARP request for `ip`. With `from` 0.0.0.0 it says that the sender is about to take it (RFC 5227, 2.1.1); `takes` says that
-/// with any `from`.
+/// Builds an ARP request for `ip`. A source of 0.0.0.0 signals the intent to take the address (RFC 5227, 2.1.1);
+/// `takes` signals it with any source.
 pub(crate) fn arp_question(mac: [u8; 6], from: Ipv4Addr, ip: Ipv4Addr, takes: bool) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     arp_head(&mut frame, mac, ARP_REQUEST);
@@ -52,7 +51,7 @@ fn arp_head(frame: &mut Vec<u8>, mac: [u8; 6], operation: u8) {
     frame.extend(mac);
 }
 
-/// "Who has `ip`?" `from` who has no address, `::`, the answer goes to all nodes (RFC 4862, 5.4.2).
+/// Builds a neighbour solicitation for `ip`. With `::` as the source, the reply goes to all nodes (RFC 4862, 5.4.2).
 pub(crate) fn solicitation(mac: [u8; 6], from: Ipv6Addr, ip: Ipv6Addr) -> Vec<u8> {
     let mut icmp = vec![NEIGHBOUR_SOLICITATION, 0, 0, 0, 0, 0, 0, 0];
     icmp.extend(ip.octets());
@@ -64,7 +63,7 @@ pub(crate) fn solicitation(mac: [u8; 6], from: Ipv6Addr, ip: Ipv6Addr) -> Vec<u8
     ipv6(mac, [0x33, 0x33, 0xff, x, y, z], (from, asked_at(ip)), icmp)
 }
 
-/// The group of everybody whose address ends like `ip` (RFC 4291, 2.7.1): there it is asked for.
+/// The solicited-node multicast address of `ip` (RFC 4291, 2.7.1).
 pub(crate) fn asked_at(ip: Ipv6Addr) -> Ipv6Addr {
     let [.., x, y, z] = ip.octets();
     Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(x), u16::from_be_bytes([y, z]))
@@ -113,7 +112,7 @@ fn ipv6(mac: [u8; 6], to_mac: [u8; 6], (from, to): (Ipv6Addr, Ipv6Addr), mut icm
     frame
 }
 
-/// The Internet checksum over the pseudo-header and an even number of bytes, with the sum's own place zero.
+/// The ICMPv6 checksum, including the pseudo-header. The message must have an even length and a zero checksum field.
 fn checksum(from: Ipv6Addr, to: Ipv6Addr, icmp: &[u8]) -> u16 {
     let words = [&from.octets()[..], &to.octets()[..], icmp];
     let pairs = words.iter().flat_map(|part| part.chunks_exact(2));

@@ -1,4 +1,4 @@
-//! Tests of `announce`; what it promises, seen from outside.
+//! Tests of address announcements.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -56,8 +56,8 @@ fn an_advertisement_has_a_good_checksum_and_overrides() {
     }
 }
 
-/// Does `say` until the machine's table of neighbours has `wanted` for `address`. Again and again, since the IPv6 side
-/// of an interface hears nothing yet for a moment after its cable is plugged.
+/// Repeats `say` until the host's neighbour table maps `address` to `wanted`. An interface ignores IPv6 for a moment
+/// after its link comes up.
 fn learns(machine: &Machine, address: &'static str, wanted: &str, say: impl Fn()) {
     let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
     wait_for(&nothing, || {
@@ -75,7 +75,7 @@ fn neighbours_change_their_mind() {
     in_private_network(|| {
         let right = cable();
         ip(&format!("link set left address {}", "02:00:00:00:00:07"));
-        // The owner before us had another hardware address.
+        // Fill the neighbour table with the previous active node's hardware address.
         for old in ["10.9.0.50", "fd09::50"] {
             right.run(move || ip(&format!("neigh add {old} lladdr 02:00:00:00:00:01 dev right nud stale")));
             learns(&right, old, "02:00:00:00:00:01", || ());
@@ -118,7 +118,7 @@ fn both_kinds_of_arp_arrive_and_a_burst_is_not_cut() {
 fn an_interface_without_neighbours_is_refused_in_words() {
     in_private_network(|| {
         let text = Announcer::open("lo").unwrap_err().to_string();
-        assert!(text.contains("lo") && text.contains("no Ethernet"), "{text}");
+        assert!(text.contains("lo") && text.contains("not an Ethernet interface"), "{text}");
         let text = Announcer::open("eth9").unwrap_err().to_string();
         assert!(text.contains("there is no interface eth9"), "{text}");
     });

@@ -1,4 +1,4 @@
-//! The cache, called directly, so that it is tried with every C library.
+//! Tests that call the allocator directly, so that they run with any C library.
 #![allow(clippy::unwrap_used)]
 
 use super::*;

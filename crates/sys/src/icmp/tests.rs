@@ -1,4 +1,4 @@
-//! Tests of `icmp`, over a cable to a machine whose kernel answers.
+//! Tests of ICMP echo over a veth pair to another network namespace.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -7,18 +7,18 @@ use crate::testing::{await_carrier, cable, in_private_network, ip, wait_for};
 const THERE: Ipv4Addr = Ipv4Addr::new(10, 9, 0, 2);
 const ID: u16 = 0x1234;
 
-/// The next answer: who, number, payload.
+/// Waits for a reply, and returns its sender, sequence number and payload.
 fn next(echo: &mut Echo) -> (Ipv4Addr, u16, Vec<u8>) {
     let fd = echo.as_fd().try_clone_to_owned().unwrap();
     wait_for(&fd, || echo.receive().unwrap().map(|r| (r.from, r.sequence, r.payload.to_vec())))
 }
 
-/// A raw socket that says anything.
+/// A raw socket for sending arbitrary ICMP messages.
 fn stranger() -> Socket {
     Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4)).unwrap()
 }
 
-/// A message of that type and id with a right checksum.
+/// Builds an ICMP message with a valid checksum.
 fn message(kind: u8, id: u16, sequence: u16, payload: &[u8]) -> Vec<u8> {
     let ([i, d], [s, q]) = (id.to_be_bytes(), sequence.to_be_bytes());
     let mut all = [&[kind, 0, 0, 0, i, d, s, q], payload].concat();

@@ -1,5 +1,4 @@
-//! An address as we ask for it and as the kernel has it.
-//! Not here: sending, events.
+//! IP addresses as requested from the kernel and as reported by it.
 
 use super::encode;
 use super::socket::word;
@@ -10,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// An address to add or to remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
-    /// The interface's number.
+    /// The interface index.
     pub index: u32,
     pub ip: IpAddr,
     /// Length of the network's prefix, 0 to 32 or 128.
@@ -21,7 +20,7 @@ pub struct Address {
     pub broadcast: Option<Ipv4Addr>,
 }
 
-/// An address as it stands on an interface.
+/// An address that is assigned to an interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressOn {
     pub index: u32,
@@ -29,21 +28,20 @@ pub struct AddressOn {
     pub prefix: u8,
     pub label: Option<String>,
     pub broadcast: Option<Ipv4Addr>,
-    /// IPv4: another address of the same network came first.
+    /// Whether this is a secondary IPv4 address: another one in the same subnet was added first.
     pub secondary: bool,
-    /// IPv6: duplicate address detection is not through, or has failed: not usable.
+    /// Whether this IPv6 address is unusable, because duplicate address detection is pending or has failed.
     pub tentative: bool,
-    /// IPv6: the kernel found that another machine has it, and will not use it until it is added anew.
+    /// Whether the kernel found a duplicate of this IPv6 address. It stays unused until it is added again.
     pub dad_failed: bool,
-    /// The kernel made no route to its network with it (`noprefixroute`): the program that added it
-    /// manages the route.
+    /// Whether the address has `noprefixroute`: the program that added it manages the subnet route.
     pub routeless: bool,
-    /// Seconds until the kernel takes it away by itself; nothing: it stays.
+    /// The remaining lifetime in seconds. `None` for a permanent address.
     pub valid_s: Option<u32>,
 }
 
 impl AddressOn {
-    /// As it would be added or removed.
+    /// Converts to the form used for adding and removing.
     pub fn address(&self) -> Address {
         let &AddressOn { index, ip, prefix, broadcast, .. } = self;
         Address { index, ip, prefix, label: self.label.clone(), broadcast }
@@ -61,19 +59,19 @@ impl AddressOn {
     }
 }
 
-/// How an address came to be there.
+/// The result of adding an address or a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Added {
     New,
-    /// It was there before, label and broadcast as they were.
+    /// The entry already existed and is unchanged.
     Already,
 }
 
-/// How an address came to be gone.
+/// The result of removing an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removed {
     Gone,
-    /// It was not there, or its interface is gone.
+    /// The address or its interface did not exist.
     WasNotThere,
 }
 
@@ -93,7 +91,7 @@ pub(super) fn removed(result: Result<(), Errno>) -> io::Result<Removed> {
     }
 }
 
-/// How the kernel writes that an address stays.
+/// The kernel's lifetime value for a permanent address.
 pub const FOREVER: u32 = u32::MAX;
 
 /// struct ifaddrmsg: family, length of the prefix, flags, scope, index.
@@ -103,23 +101,23 @@ pub(super) const IFA_LOCAL: u16 = 2;
 pub(super) const IFA_LABEL: u16 = 3;
 pub(super) const IFA_BROADCAST: u16 = 4;
 pub(super) const IFA_CACHEINFO: u16 = 6;
-/// All flags; those of the header are the lowest eight.
+/// The attribute with all flags. The header has only the lowest eight.
 const IFA_FLAGS: u16 = 8;
-/// Of IPv4. The same bit means "temporary" for IPv6.
+/// Marks a secondary IPv4 address. For IPv6 the same bit means "temporary".
 const F_SECONDARY: u32 = 0x01;
 pub(super) const F_NO_DAD: u8 = 0x02;
 const F_DAD_FAILED: u32 = 0x08;
 const F_TENTATIVE: u32 = 0x40;
 const F_NO_PREFIX_ROUTE: u32 = 0x200;
 
-/// `None` for what is no IPv4 or IPv6 address.
+/// Decodes an address message. Returns `None` unless it is IPv4 or IPv6.
 pub(super) fn decode(body: &[u8]) -> Option<AddressOn> {
     let (header, attributes) = body.split_first_chunk::<HEADER>()?;
     let (mut local, mut address, mut label, mut broadcast, mut valid_s) = (None, None, None, None, None);
     let mut flags = u32::from(header[2]);
     encode::attributes(attributes, |kind, value| match kind {
         IFA_LOCAL => local = ip(value),
-        // On a line between two machines it is the other one's.
+        // On a point-to-point link this is the remote address, so `IFA_LOCAL` takes precedence.
         IFA_ADDRESS => address = ip(value),
         IFA_LABEL => label = Some(String::from_utf8_lossy(value.strip_suffix(&[0]).unwrap_or(value)).into_owned()),
         IFA_BROADCAST => broadcast = <[u8; 4]>::try_from(value).ok().map(Ipv4Addr::from),
@@ -143,7 +141,7 @@ pub(super) fn decode(body: &[u8]) -> Option<AddressOn> {
     })
 }
 
-/// An address by its octets.
+/// Converts 4 or 16 bytes to an IP address.
 pub(super) fn ip(octets: &[u8]) -> Option<IpAddr> {
     let four = <[u8; 4]>::try_from(octets).ok().map(|octets| Ipv4Addr::from(octets).into());
     four.or_else(|| <[u8; 16]>::try_from(octets).ok().map(|octets| Ipv6Addr::from(octets).into()))

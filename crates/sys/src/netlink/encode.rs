@@ -1,5 +1,4 @@
-//! Requests about links and addresses as bytes, and the form of attributes.
-//! Not here: sending them, reading answers.
+//! Encodes netlink requests for interfaces and addresses, and reads and writes attributes.
 
 use super::address::{self, Address};
 use super::socket::Body;
@@ -26,25 +25,24 @@ const IFLA_INET_CONF: u16 = 1;
 pub(super) const PROMOTE_SECONDARIES: u16 = 20;
 pub(super) const ARP_ANNOUNCE: u16 = 18;
 
-/// struct ifinfomsg of nobody, without counters in the answers.
+/// An empty `ifinfomsg` that requests all interfaces, without statistics.
 pub(super) fn all_links() -> Vec<u8> {
     let mut bytes = vec![0; 16];
     attribute(&mut bytes, IFLA_EXT_MASK, &SKIP_STATISTICS.to_ne_bytes());
     bytes
 }
 
-/// struct ifaddrmsg of nobody.
+/// An empty `ifaddrmsg` that requests all addresses.
 pub(super) fn all_addresses() -> Vec<u8> {
     vec![0; 8]
 }
 
-/// A new one, which the kernel takes away by itself after `lifetime_s` seconds, or never.
+/// A request to add an address, which expires after `lifetime_s` seconds if that is given.
 pub(super) fn add(address: &Address, lifetime_s: Option<u32>) -> Body {
     Body { kind: NEW_ADDRESS, flags: F_EXCLUSIVE | F_CREATE, bytes: living(address, lifetime_s) }
 }
 
-/// The same address from now on for `lifetime_s` seconds. The kernel makes it anew where it is gone
-/// already.
+/// A request to reset an address's lifetime. The kernel adds the address if it is missing.
 pub(super) fn refresh(address: &Address, lifetime_s: u32) -> Body {
     Body { kind: NEW_ADDRESS, flags: F_REPLACE | F_CREATE, bytes: living(address, Some(lifetime_s)) }
 }
@@ -53,8 +51,8 @@ fn living(address: &Address, lifetime_s: Option<u32>) -> Vec<u8> {
     let valid_s = lifetime_s.unwrap_or(address::FOREVER);
     let (flags, preferred_s) = match address.ip {
         IpAddr::V4(_) => (0, valid_s),
-        // Otherwise Linux would speak from the newest address wherever a program names none: replication, name service and
-        // monitoring would come from the service address, and break when it moves.
+        // A preferred lifetime of 0 keeps Linux from choosing the service address as the default source. Otherwise
+        // replication, DNS and monitoring would break when it moves.
         IpAddr::V6(_) => (address::F_NO_DAD, 0),
     };
     let mut bytes = address_message(address, flags);
@@ -67,7 +65,7 @@ fn living(address: &Address, lifetime_s: Option<u32>) -> Vec<u8> {
             attribute(&mut bytes, address::IFA_LABEL, &[label.as_bytes(), &[0]].concat());
         }
     }
-    // struct ifa_cacheinfo; the kernel counts the moments behind them.
+    // `struct ifa_cacheinfo`. The kernel fills in the two timestamps.
     let times = [preferred_s, valid_s, 0, 0].map(u32::to_ne_bytes).concat();
     attribute(&mut bytes, address::IFA_CACHEINFO, &times);
     bytes
@@ -93,7 +91,7 @@ pub(super) fn octets(ip: IpAddr) -> Vec<u8> {
     }
 }
 
-/// One of the settings under /proc/sys/net/ipv4/conf of an interface, by its number.
+/// A request to change one of the interface's settings in /proc/sys/net/ipv4/conf.
 pub(super) fn ipv4_setting(index: u32, setting: u16, to: u32) -> Body {
     let mut value = Vec::new();
     attribute(&mut value, setting, &to.to_ne_bytes());
@@ -117,7 +115,7 @@ pub(super) fn attribute(out: &mut Vec<u8>, kind: u16, value: &[u8]) {
     out.resize(out.len().next_multiple_of(4), 0);
 }
 
-/// Gives each attribute of a message to `each`, without the flags of its kind.
+/// Calls `each` with the type and value of every attribute. Flag bits are removed from the type.
 pub(super) fn attributes(mut rest: &[u8], mut each: impl FnMut(u16, &[u8])) {
     while let Some((head, _)) = rest.split_first_chunk::<4>() {
         let length = usize::from(u16::from_ne_bytes([head[0], head[1]]));

@@ -1,5 +1,5 @@
-//! An interface as the kernel tells of it, decoded by hand: name, hardware address and flags are all we ask, and one
-//! attribute of a newer kernel that a full decoder does not know must not hide a pulled cable.
+//! Decodes interface messages. Only the name, hardware address and flags are read, so that an unknown attribute from a
+//! newer kernel cannot hide a carrier loss.
 
 use super::encode;
 use super::socket::word;
@@ -13,17 +13,17 @@ pub struct Interface {
     pub mac: Option<[u8; 6]>,
     /// Switched on by the administrator.
     pub up: bool,
-    /// The cable is plugged and the other end answers; false also for an interface that is down.
+    /// Whether the interface has carrier. Always false while it is down.
     pub carrier: bool,
-    /// It can broadcast, so ARP works on it.
+    /// Whether the interface supports broadcast, which ARP needs.
     pub broadcast: bool,
     pub loopback: bool,
-    /// Nobody is asked for there, as on `lo`, `dummy0` and `ifb0`.
+    /// Whether the interface does no ARP, like `lo`, `dummy0` and `ifb0`.
     pub mute: bool,
 }
 
 impl Interface {
-    /// Neighbours can be asked and told there.
+    /// Whether ARP and neighbour discovery frames can be sent on this interface.
     pub fn is_ethernet(&self) -> bool {
         self.mac.is_some() && self.broadcast && !self.loopback
     }
@@ -39,8 +39,8 @@ const IFF_LOOPBACK: u32 = 8;
 const IFF_NOARP: u32 = 0x80;
 const IFF_LOWER_UP: u32 = 1 << 16;
 
-/// `None` when the bytes are cut, or tell of an interface in another role (a port of a bridge comes and goes by
-/// messages of the bridge family, while the interface stays).
+/// Decodes an interface message. Returns `None` if it is truncated or belongs to another family: the bridge family
+/// reports a port as deleted although the interface remains.
 pub(super) fn decode(body: &[u8]) -> Option<Interface> {
     let attributes = body.get(HEADER..)?;
     if body.first() != Some(&0) {

@@ -1,5 +1,4 @@
-//! The neighbours whose hardware addresses the kernel knows.
-//! Not here: asking for them (`probe.rs`), their routes (`way.rs`).
+//! Reads the kernel's neighbour table.
 
 use super::socket::word;
 use super::{Netlink, address, encode};
@@ -12,7 +11,7 @@ const GET_NEIGHBOUR: u16 = 30;
 const HEADER: usize = 12;
 const NDA_DST: u16 = 1;
 const REACHABLE: u16 = 0x02;
-/// Answered once, and not known to be gone: stale, about to be asked, being asked.
+/// The states of a neighbour that has answered and not failed since: reachable, stale, delay and probe.
 const ANSWERED: u16 = REACHABLE | 0x04 | 0x08 | 0x10;
 
 impl Netlink {

@@ -1,6 +1,7 @@
-//! A filter for the kernel: it keeps back the news that an IPv4 address has another lifetime. A thousand that are renewed would wake
-//! each listener thousands of times a second. Of IPv6 the kernel tells in the same way that it has found a duplicate.
-//! Not here: what the other news say (watch.rs).
+//! A BPF filter that drops netlink events about renewed IPv4 address lifetimes.
+//!
+//! Renewing a thousand addresses would otherwise wake each listener thousands of times a second. IPv6 events pass,
+//! because the same kind of event reports a duplicate address.
 
 use super::address::IFA_CACHEINFO;
 use super::encode::NEW_ADDRESS;
@@ -8,21 +9,21 @@ use libc::{BPF_ABS, BPF_B, BPF_H, BPF_IMM, BPF_IND, BPF_JEQ, BPF_JMP, BPF_K, BPF
 use libc::{BPF_RET, BPF_ST, BPF_TAX, BPF_W, BPF_X};
 use socket2::SockFilter;
 
-// Places in the message: its header, that of the address, and what follows them.
+// Offsets of the message type, the address family and the first attribute.
 const KIND: u32 = 4;
 const FAMILY: u32 = 16;
 const ATTRIBUTES: u32 = 24;
-/// Places in IFA_CACHEINFO, behind the header of the attribute and two lifetimes.
+/// Offsets of the creation and update timestamps in `IFA_CACHEINFO`.
 const MADE: u32 = 12;
 const CHANGED: u32 = 16;
-/// Gives the place of the attribute whose kind is in the index, from that place on; 0 where there is none.
+/// A BPF extension that finds the attribute of type X, starting at offset A. It yields the attribute's offset, or 0.
 const FIND: u32 = (libc::SKF_AD_OFF + libc::SKF_AD_NLATTR) as u32;
 
 pub(super) fn filter() -> [SockFilter; 16] {
     let step = |code: u32, then: u8, or_else: u8, number: u32| SockFilter::new(code as u16, then, or_else, number);
     let load = |what: u32, number: u32| step(BPF_LD | what, 0, 0, number);
     [
-        // The filter reads as on the wire, and the kernel writes as this machine does.
+        // BPF loads are big-endian, but netlink uses host byte order.
         load(BPF_H | BPF_ABS, KIND),
         step(BPF_JMP | BPF_JEQ | BPF_K, 0, 13, NEW_ADDRESS.to_be().into()),
         load(BPF_B | BPF_ABS, FAMILY),

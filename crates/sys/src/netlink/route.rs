@@ -1,5 +1,4 @@
-//! Local routes of ours: an address that is on no interface any more, and for which this machine still takes what arrives.
-//! Not here: addresses (`address.rs`), ways to other machines (`way.rs`), when such a route is wanted.
+//! Local routes, with which this host keeps accepting packets for an address that has been removed from its interface.
 
 use super::socket::{Body, word};
 use super::{Netlink, address, encode};
@@ -15,11 +14,11 @@ pub(super) const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 pub(super) const TABLE_LOCAL: u8 = 255;
 const SCOPE_HOST: u8 = 254;
-/// IPv6 routes have no other.
+/// The only scope that IPv6 routes have.
 const SCOPE_GLOBAL: u8 = 0;
 const TYPE_LOCAL: u8 = 2;
-/// By these numbers (RTA_PROTOCOL, free for anybody) ours are known from the kernel's and everybody else's. They are their metrics
-/// too: behind the kernel's own, which is there while the address is, and two that do not get into each other's way.
+/// The routing protocol numbers that identify Systole's routes. They are also the metrics, so that the kernel's own
+/// route takes priority and our two kinds do not collide.
 const OURS: u8 = 115;
 const BRIEF: u8 = 116;
 
@@ -29,11 +28,11 @@ const RTA_PRIORITY: u16 = 6;
 const RTA_EXPIRES: u16 = 23;
 
 impl Netlink {
-    /// From now on what arrives for `ip` is for this machine, also when no interface has that address any more; until
-    /// the interface of that number goes down.
+    /// Adds a route that delivers packets for `ip` locally, even if no interface has that address. It lasts until
+    /// interface `index` goes down.
     ///
     /// # Errors
-    /// As the kernel says; one that is there already is none.
+    /// Returns the kernel's error. An existing route is not an error.
     pub fn add_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
         let body =
             Body { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes: local(ip, index, OURS) };
@@ -43,8 +42,10 @@ impl Netlink {
         }
     }
 
+    /// Removes a route added by [`Netlink::add_local_route`].
+    ///
     /// # Errors
-    /// As the kernel says; that there was none is no error.
+    /// Returns the kernel's error. A missing route is not an error.
     pub fn remove_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
         match self.change_one(Body { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }) {
             Ok(()) | Err(Errno::SRCH | Errno::NODEV) => Ok(()),
@@ -52,7 +53,7 @@ impl Netlink {
         }
     }
 
-    /// All of them, with the numbers of their interfaces.
+    /// Lists Systole's local routes with their interface indexes.
     pub fn local_routes(&mut self) -> io::Result<Vec<(IpAddr, u32)>> {
         Ok([self.routes(AF_INET, decode)?, self.routes(AF_INET6, decode)?].concat())
     }
@@ -62,17 +63,18 @@ impl Netlink {
     }
 }
 
-/// The kernel confirms a new IPv6 address, and some milliseconds later, in a work of its own, begins to take what arrives for
-/// it. A client that heard of the address in between would knock in vain, and try again after a second. This route stands in
-/// for that long, and ends by itself.
+/// A one-second local route for a new IPv6 address.
+///
+/// The kernel adds its own route asynchronously, some milliseconds after confirming the address. A client that
+/// connected in between would have to retry a second later.
 pub(super) fn until_the_kernels(ip: IpAddr, index: u32) -> Body {
     let mut bytes = local(ip, index, BRIEF);
     encode::attribute(&mut bytes, RTA_EXPIRES, &1_u32.to_ne_bytes());
-    // The last one of that address may be over and still be there.
+    // Replace, because an expired route for this address may still exist.
     Body { kind: NEW_ROUTE, flags: encode::F_REPLACE | encode::F_CREATE, bytes }
 }
 
-/// How struct rtmsg begins for a route of ours.
+/// The first bytes of `struct rtmsg` for one of our local routes.
 fn head(ip: IpAddr, whose: u8) -> [u8; 8] {
     match ip {
         IpAddr::V4(_) => [AF_INET, 32, 0, 0, TABLE_LOCAL, whose, SCOPE_HOST, TYPE_LOCAL],
@@ -90,7 +92,7 @@ fn local(ip: IpAddr, index: u32, whose: u8) -> Vec<u8> {
     bytes
 }
 
-/// `None` for what is not ours.
+/// Decodes a local route. Returns `None` unless Systole added it.
 fn decode(body: &[u8]) -> Option<(IpAddr, u32)> {
     let (header, rest) = body.split_first_chunk::<12>()?;
     let (mut ip, mut index) = (None, None);
@@ -99,6 +101,6 @@ fn decode(body: &[u8]) -> Option<(IpAddr, u32)> {
         RTA_OIF => index = Some(word(value, 0)),
         _ => {}
     });
-    // The kernel sets flags of its own behind these.
+    // Compare only the first eight bytes, because the kernel sets flags in the rest.
     ip.filter(|ip| header.starts_with(&head(*ip, OURS))).zip(index)
 }

@@ -1,5 +1,4 @@
-//! The rtnetlink socket: framing, numbers, acknowledgements, dumps.
-//! Not here: what the messages contain (`encode.rs`, `address.rs`, `link.rs`).
+//! The netlink socket: framing, sequence numbers, acknowledgements and dumps.
 
 use rustix::io::{Errno, retry_on_intr};
 use rustix::net::netlink::SocketAddrNetlink;
@@ -12,7 +11,7 @@ use std::time::Duration;
 const HEADER: usize = 16;
 /// The kernel fills at most 32 KiB of a dump at a time.
 const BUFFER: usize = 64 * 1024;
-/// A dump that changes under our hands is asked again this often.
+/// The number of attempts at a dump that is interrupted by concurrent changes.
 const DUMP_TRIES: usize = 10;
 
 const F_REQUEST: u16 = 1;
@@ -23,7 +22,7 @@ const NOOP: u16 = 1;
 const ERROR: u16 = 2;
 const DONE: u16 = 3;
 const OVERRUN: u16 = 4;
-/// Error numbers of Linux end there.
+/// The most negative error code that Linux returns.
 const ERRNO_LOWEST: i32 = -4095;
 
 /// A request without its header.
@@ -34,7 +33,7 @@ pub(super) struct Body {
     pub bytes: Vec<u8>,
 }
 
-/// One message of the kernel.
+/// A message from the kernel.
 #[derive(Debug)]
 pub(super) struct Message<'a> {
     pub sequence: u32,
@@ -44,7 +43,7 @@ pub(super) struct Message<'a> {
 
 #[derive(Debug)]
 pub(super) enum Step<'a> {
-    /// A request is carried out or refused; a list has come to its end, or broke off.
+    /// The result of a request, or the end of a dump.
     Ack(Result<(), Errno>),
     Data {
         kind: u16,
@@ -62,11 +61,11 @@ pub(super) struct Socket {
 impl Socket {
     /// A blocking socket, listening to the multicast `groups` (bits of RTMGRP).
     pub fn open(groups: u32) -> io::Result<Socket> {
-        // No protocol is protocol 0: routing, links and addresses.
+        // `None` selects protocol 0, `NETLINK_ROUTE`.
         Socket::to(None, groups)
     }
 
-    /// The same to another part of the kernel.
+    /// Opens a socket for the given netlink protocol.
     pub fn to(protocol: Option<Protocol>, groups: u32) -> io::Result<Socket> {
         let fd = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
         rustix::net::bind(&fd, &SocketAddrNetlink::new(0, groups))?;
@@ -75,8 +74,10 @@ impl Socket {
         Ok(Socket { fd, sequence: 1, buffer: vec![0; BUFFER] })
     }
 
-    /// Puts all requests into one write; returns the number of the first, the others follow by one. Only the last is acknowledged: an
-    /// answer to each would be read by a system call of its own. What is refused is said of any.
+    /// Sends all requests in one write, with consecutive sequence numbers, and returns the first number.
+    ///
+    /// Only the last request asks for an acknowledgement, since reading each would cost a system call. Failures are
+    /// reported for all.
     pub fn send_all(&mut self, bodies: &[Body]) -> Result<u32, Errno> {
         let first = self.sequence;
         let mut bytes = Vec::with_capacity(bodies.len() * 96);
@@ -89,7 +90,8 @@ impl Socket {
         Ok(first)
     }
 
-    /// One request between the messages that begin and end a transaction, which older kernels do not acknowledge.
+    /// Sends one request between the begin and end messages of a transaction. Older kernels do not acknowledge those
+    /// two.
     pub fn transaction(&mut self, begin: &Body, body: &Body, end: &Body) -> Result<(), Errno> {
         let (first, ours) = (self.sequence, self.sequence.wrapping_add(1));
         self.sequence = self.sequence.wrapping_add(3);
@@ -110,13 +112,13 @@ impl Socket {
         result.unwrap_or(Err(Errno::IO))
     }
 
-    /// Requests one thing, and decodes the answer of that kind.
+    /// Sends one request and decodes the reply of type `kind`.
     pub fn get<T>(&mut self, body: Body, kind: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Errno> {
         let ours = self.send_all(&[body])?;
         Ok(self.answer(ours, kind, decode)?.0.pop())
     }
 
-    /// Requests everything of a kind, and decodes the messages of the kind `answer`.
+    /// Requests a dump and decodes its messages of type `answer`.
     pub fn dump<T>(
         &mut self,
         kind: u16,
@@ -133,10 +135,10 @@ impl Socket {
                 return Ok(found);
             }
         }
-        Err(io::Error::other("the table of addresses changes faster than it can be read"))
+        Err(io::Error::other("cannot read the kernel's network configuration: it keeps changing during the read"))
     }
 
-    /// Reads the answer to a request up to its end. True if the kernel's table has changed meanwhile.
+    /// Reads a complete reply. The flag is true if the dump was interrupted by a change.
     fn answer<T>(&mut self, ours: u32, of: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<(Vec<T>, bool), Errno> {
         let (mut found, mut end, mut interrupted) = (Vec::new(), None, false);
         while end.is_none() {
@@ -189,7 +191,7 @@ pub(super) fn messages(mut rest: &[u8], each: &mut impl FnMut(Message<'_>)) {
         let kind = half(header, 4);
         let step = match kind {
             NOOP | OVERRUN => None,
-            // The end of a list carries the same number: what came before it may be a part only.
+            // The end of a dump also carries an error code, which shows whether the dump is complete.
             ERROR | DONE => Some(Step::Ack(error_code(body))),
             kind => Some(Step::Data { kind, body }),
         };

@@ -1,5 +1,5 @@
-//! Routes that name an address of this machine as the source of what takes them. The kernel removes them with that address,
-//! the way to the neighbours and the default route too. Not here: whose address it is, whether they are wanted back.
+//! Routes with a preferred source address. The kernel deletes them along with that address, even a subnet or default
+//! route.
 
 use super::address::{Added, added};
 use super::route::{AF_INET, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
@@ -9,26 +9,26 @@ use super::{Netlink, encode};
 use std::io;
 use std::net::Ipv4Addr;
 
-/// Age and use; the kernel tells them and does not want them back.
+/// Route statistics, which the kernel reports but does not accept in a request.
 const RTA_CACHEINFO: u16 = 12;
-/// The one flag of a route that somebody sets: its router counts as a neighbour whatever its address is.
+/// The only configurable route flag: the gateway is directly reachable, whatever its address.
 const ONLINK: u32 = 4;
 
-/// One such route of IPv4.
+/// An IPv4 route with a preferred source address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sourced {
     pub to: Ipv4Addr,
     pub prefix: u8,
     pub router: Option<Ipv4Addr>,
-    /// Number of its interface.
+    /// The interface index.
     pub index: u32,
     pub source: Ipv4Addr,
-    /// As the kernel told it.
+    /// The kernel's route message, without transient flags.
     message: Vec<u8>,
 }
 
 impl Sourced {
-    /// `None` for every other route.
+    /// Decodes a route message. Returns `None` unless it is an IPv4 unicast route with a preferred source.
     pub fn decode(message: &[u8]) -> Option<Sourced> {
         let (header, rest) = message.split_first_chunk::<12>()?;
         if header[0] != AF_INET || header[4] == TABLE_LOCAL || header[7] != TYPE_UNICAST {
@@ -43,18 +43,18 @@ impl Sourced {
             RTA_OIF => index = value.first_chunk::<4>().map(|_| word(value, 0)),
             _ => {}
         });
-        // Whether the link is up just now is no part of the route.
+        // Drop transient flags, such as the link state.
         let flags = (word(header, 8) & ONLINK).to_ne_bytes();
         let message = [&header[..8], &flags, rest].concat();
         Some(Sourced { to, prefix: header[1], router, index: index?, source: source?, message })
     }
 
-    /// What [`Sourced::decode`] reads, to be kept.
+    /// The route in the form that [`Sourced::decode`] reads, for persisting it.
     pub fn message(&self) -> &[u8] {
         &self.message
     }
 
-    /// The same route from another source, or from the one that the kernel chooses.
+    /// Encodes the route with another source address. `None` lets the kernel choose.
     fn from(&self, source: Option<Ipv4Addr>) -> Vec<u8> {
         let (header, rest) = self.message.split_at(self.message.len().min(12));
         let mut bytes = header.to_vec();
@@ -76,7 +76,7 @@ impl Netlink {
         self.routes(AF_INET, |body| Sourced::decode(body).filter(|route| sources.contains(&route.source)))
     }
 
-    /// Puts one back from another source, or from the one that the kernel chooses.
+    /// Restores a route with another source address. `None` lets the kernel choose.
     pub fn add_route_from(&mut self, route: &Sourced, source: Option<Ipv4Addr>) -> io::Result<Added> {
         let flags = encode::F_EXCLUSIVE | encode::F_CREATE;
         added(self.change_one(Body { kind: NEW_ROUTE, flags, bytes: route.from(source) }))
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     fn route(attributes: &[(u16, &[u8])]) -> Vec<u8> {
-        // Flags: the link is down, and its router needs no address there.
+        // The flags are `linkdown` and `onlink`.
         let mut bytes = vec![AF_INET, 16, 0, 0, 254, 3, 0, TYPE_UNICAST];
         bytes.extend((0x10_u32 | ONLINK).to_ne_bytes());
         attributes.iter().for_each(|(kind, value)| encode::attribute(&mut bytes, *kind, value));
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!((found.source, found.router), (source.into(), Some([10, 9, 0, 2].into())));
         let mut up = route(&whole);
         up[8..12].copy_from_slice(&ONLINK.to_ne_bytes());
-        assert_eq!(Sourced::decode(&up), Some(found.clone()), "its link was pulled or not");
+        assert_eq!(Sourced::decode(&up), Some(found.clone()), "the link state must not affect equality");
         let bare = found.from(None);
         assert_eq!(Sourced::decode(&bare), None, "it has no source any more");
         assert_eq!(bare[8..12], ONLINK.to_ne_bytes());

@@ -1,5 +1,4 @@
-//! Tables of nftables of the family `netdev`: found by name and removed without a program, so that nobody waits for one.
-//! Not here: making them, which the program `nft` does better.
+//! Lists and deletes nftables tables of the `netdev` family without the delay of running a program. `nft` creates them.
 
 use super::encode;
 use super::socket::{Body, Socket};
@@ -15,21 +14,25 @@ const BATCH_BEGIN: u16 = 16;
 const BATCH_END: u16 = 17;
 const NAME: u16 = 1;
 
-/// A connection to the kernel's packet filter, in the network namespace of the opening thread. Keep it: closing one waits
-/// until every processor has forgotten what was removed, which takes some tenths of a second on a busy machine.
+/// A connection to nftables in the opening thread's network namespace.
+///
+/// Keep it open: closing waits until every CPU has released the deleted tables, which can take tenths of a second on a
+/// busy host.
 #[derive(Debug)]
 pub struct Tables {
     socket: Socket,
 }
 
 impl Tables {
+    /// Connects to nftables.
+    ///
     /// # Errors
-    /// A kernel without nftables.
+    /// Fails if the kernel has no nftables support.
     pub fn open() -> io::Result<Tables> {
         Ok(Tables { socket: Socket::to(Some(rustix::net::netlink::NETFILTER), 0)? })
     }
 
-    /// The names of all tables that begin so.
+    /// The names of all tables that start with `begin`.
     pub fn named(&mut self, begin: &str) -> io::Result<Vec<String>> {
         self.socket.dump(GET_TABLE, &header(FAMILY_NETDEV, 0), NEW_TABLE, |body| {
             let mut name = None;
@@ -45,7 +48,7 @@ impl Tables {
     /// Removes a table and all that is in it.
     ///
     /// # Errors
-    /// As the kernel says; that there was none is no error.
+    /// Returns the kernel's error. A missing table is not an error.
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
         let mut bytes = header(FAMILY_NETDEV, 0);
         encode::attribute(&mut bytes, NAME, &[name.as_bytes(), &[0]].concat());

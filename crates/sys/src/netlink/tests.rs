@@ -1,4 +1,4 @@
-//! Tests of `netlink`; what it promises, seen from outside.
+//! Tests of netlink requests and events, in private network namespaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -100,7 +100,7 @@ fn each_request_of_many_has_its_own_result() {
 fn a_primary_address_goes_without_its_secondaries() {
     in_private_network(|| {
         let _right = cable();
-        // The namespace inherits the machine's setting; here it must be the dangerous one.
+        // The namespace inherits `promote_secondaries` from the host, so switch it off explicitly.
         ip("addr flush dev left");
         std::fs::write("/proc/sys/net/ipv4/conf/left/promote_secondaries", "0").unwrap();
         std::fs::write("/proc/sys/net/ipv4/conf/all/promote_secondaries", "0").unwrap();
@@ -175,7 +175,7 @@ fn the_watch_sees_cable_addresses_and_the_end_of_an_interface() {
         until(&|e| matches!(e, KernelEvent::LinkChanged { index, carrier: true, .. } if *index == left));
         netlink.add_addresses(&[v4(left, 50)], None).remove(0).unwrap();
         until(&|e| matches!(e, KernelEvent::AddressAdded(a) if a.index == left && a.ip == v4(left, 50).ip));
-        // The kernel counts in hundredths of a second when an address was made and changed.
+        // The kernel's creation and update timestamps have a resolution of 10 ms.
         std::thread::sleep(Duration::from_millis(20));
         netlink.refresh_addresses(&[v4(left, 50)], 60).remove(0).unwrap();
         netlink.add_addresses(&[v4(left, 51)], None).remove(0).unwrap();
@@ -257,7 +257,7 @@ fn an_address_with_a_lifetime_goes_by_itself_and_stays_while_it_is_refreshed() {
     });
 }
 
-/// What arrives for it is for this machine.
+/// Whether packets for `ip` are delivered locally.
 fn is_taken(ip: IpAddr) -> bool {
     let out = std::process::Command::new("ip").args(["route", "get", &ip.to_string()]).output().unwrap();
     out.stdout.starts_with(b"local ")
@@ -285,7 +285,7 @@ fn a_local_route_keeps_an_address_that_is_gone() {
                 netlink.remove_local_route(gone, index).unwrap();
             }
             assert_eq!(netlink.local_routes().unwrap(), []);
-            // A new IPv6 address has another one for a second.
+            // A new IPv6 address also has a temporary local route for one second.
             assert!(gone.is_ipv6() || !is_taken(gone));
         }
         let announce = || std::fs::read_to_string("/proc/sys/net/ipv4/conf/left/arp_announce");

@@ -1,5 +1,6 @@
-//! Kernel events: cables, interfaces, addresses and routes that come and go.
-//! Not here: asking for the present state (`Netlink`), which the caller does once after opening and after an overrun.
+//! Kernel events about carrier, interfaces, addresses and routes.
+//!
+//! Callers read the current state with `Netlink` after subscribing and after an overrun.
 
 use super::address::{self, AddressOn};
 use super::encode::{DELETE_ADDRESS, DELETE_LINK, NEW_ADDRESS, NEW_LINK};
@@ -17,13 +18,13 @@ const GROUP_LINK: u32 = 1;
 const GROUP_IPV4_ADDRESS: u32 = 0x10;
 const GROUP_IPV4_ROUTE: u32 = 0x40;
 const GROUP_IPV6_ADDRESS: u32 = 0x100;
-/// Room for the events of some thousand addresses.
+/// A receive buffer large enough for the events of several thousand addresses.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
-/// Something changed. Events can repeat what is known already.
+/// A change in the network configuration. An event may repeat a state that is already known.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KernelEvent {
-    /// Also for a new interface.
+    /// An interface has appeared or changed.
     LinkChanged {
         index: u32,
         name: String,
@@ -36,13 +37,13 @@ pub enum KernelEvent {
     },
     AddressAdded(AddressOn),
     AddressGone(AddressOn),
-    /// Some IPv4 route to other machines came or went. A cable or an interface that goes takes its routes along silently.
+    /// An IPv4 route to other hosts was added or removed. Routes that vanish with an interface cause no event.
     RouteChanged,
     /// Events were lost: ask for interfaces and addresses again.
     Overrun,
 }
 
-/// Readable when there are events.
+/// A subscription to kernel events. Its descriptor is readable while events are waiting.
 #[derive(Debug)]
 pub struct Watch {
     socket: Socket,
@@ -50,19 +51,20 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Events of the opening thread's network namespace from now on. An IPv4 address that gets another lifetime is none.
+    /// Subscribes to interface and address events in this thread's network namespace, except IPv4 lifetime renewals.
     pub fn open() -> io::Result<Watch> {
         let watch = Watch::of(GROUP_LINK | GROUP_IPV4_ADDRESS | GROUP_IPV6_ADDRESS)?;
         SockRef::from(&watch.socket).attach_filter(&renewals::filter())?;
         Ok(watch)
     }
 
-    /// The same for interfaces alone: a thousand addresses that come at once do not wake who does not ask for them.
+    /// Subscribes to interface events only, so that a burst of address changes does not wake the caller.
     pub fn links() -> io::Result<Watch> {
         Watch::of(GROUP_LINK)
     }
 
-    /// For routes alone: a router's whole table that comes at once costs nobody an event of an address.
+    /// Subscribes to route events only. They get their own socket, so that a large routing table cannot crowd out
+    /// address events.
     pub fn routes() -> io::Result<Watch> {
         Watch::of(GROUP_IPV4_ROUTE)
     }
@@ -70,7 +72,7 @@ impl Watch {
     fn of(groups: u32) -> io::Result<Watch> {
         let socket = Socket::open(groups)?;
         rustix::io::ioctl_fionbio(&socket, true)?;
-        // Beyond the ordinary limit only with CAP_NET_ADMIN; without it an overrun comes earlier, nothing worse.
+        // Exceeding the default limit needs CAP_NET_ADMIN. Without it, overruns merely happen sooner.
         if rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER).is_err() {
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, RECEIVE_BUFFER)?;
         }
@@ -78,7 +80,7 @@ impl Watch {
     }
 
     /// The next event; `None` when there is none now. Read until `None`: several come in one datagram.
-    #[expect(clippy::should_implement_trait, reason = "`None` means not now, an iterator's means never again")]
+    #[expect(clippy::should_implement_trait, reason = "unlike in an iterator, `None` is not final")]
     pub fn next(&mut self) -> io::Result<Option<KernelEvent>> {
         while self.ready.is_empty() {
             let ready = &mut self.ready;
@@ -104,7 +106,7 @@ impl AsFd for Watch {
     }
 }
 
-/// What a datagram of the kernel tells, whatever is in it.
+/// Decodes the events in a netlink datagram. Accepts arbitrary input.
 pub fn events(datagram: &[u8]) -> Vec<KernelEvent> {
     let mut found = Vec::new();
     messages(datagram, &mut |message| {

@@ -1,5 +1,4 @@
-//! How the kernel would send a packet now, whatever rules and tables it has for that; and the route to the neighbours of an
-//! address, as the kernel makes it with the address. Not here: what follows when there is no way.
+//! Route lookups, which honour all policy rules and tables, and restoring the subnet route of an address.
 
 use super::address::{Added, added};
 use super::route::{AF_INET, DELETE_ROUTE, GET_ROUTE, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
@@ -19,12 +18,12 @@ pub(super) const RTA_GATEWAY: u16 = 5;
 pub(super) const RTA_PREFSRC: u16 = 7;
 const RTA_VIA: u16 = 18;
 
-/// Where a packet leaves this machine.
+/// The next hop for a destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// Nowhere: the address is here, or is everybody's.
+    /// The destination is a local or broadcast address.
     Here,
-    /// The host is a neighbour on the interface of that number.
+    /// The destination is directly reachable on this interface.
     Neighbour {
         index: u32,
     },
@@ -35,7 +34,7 @@ pub enum Way {
 }
 
 impl Netlink {
-    /// The way to `to`; for packets `from` an address of this machine where one is given. `None`: there is none.
+    /// Looks up the next hop to `to`, optionally for the local source address `from`. `None` if there is no route.
     pub fn way(&mut self, from: Option<Ipv4Addr>, to: Ipv4Addr) -> io::Result<Option<Way>> {
         let mut bytes = vec![AF_INET, 32, if from.is_some() { 32 } else { 0 }, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         encode::attribute(&mut bytes, RTA_DST, &to.octets());
@@ -44,13 +43,13 @@ impl Netlink {
         }
         match self.socket.get(Body { kind: GET_ROUTE, flags: 0, bytes }, NEW_ROUTE, decode) {
             Ok(Some(way)) => Ok(Some(way)),
-            Ok(None) => Err(io::Error::other("the kernel's answer about a route is not understood")),
+            Ok(None) => Err(io::Error::other("cannot parse the kernel's reply to a route lookup")),
             Err(Errno::NETUNREACH | Errno::HOSTUNREACH | Errno::ACCESS) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Puts the route to the neighbours of `source` back as the kernel made it; it goes with that address.
+    /// Restores the subnet route of `source` exactly as the kernel creates it, so that it is removed with the address.
     pub fn add_neighbours_route(&mut self, index: u32, source: Ipv4Addr, prefix: u8) -> io::Result<Added> {
         let mask = u32::MAX.checked_shl(32 - u32::from(prefix.min(32))).unwrap_or(0);
         let network = Ipv4Addr::from_bits(source.to_bits() & mask);
@@ -64,7 +63,7 @@ impl Netlink {
     }
 }
 
-/// Does this message say that a way to other machines came or went?
+/// Whether the message reports an added or removed IPv4 route to other hosts.
 pub(super) fn is_change(kind: u16, body: &[u8]) -> bool {
     let to_others = body.get(4).is_some_and(|table| *table != TABLE_LOCAL);
     matches!(kind, NEW_ROUTE | DELETE_ROUTE) && body.first() == Some(&AF_INET) && body.len() >= 12 && to_others
@@ -83,7 +82,7 @@ fn decode(body: &[u8]) -> Option<Way> {
     encode::attributes(rest, |kind, value| match kind {
         RTA_OIF => index = Some(word(value, 0)),
         RTA_GATEWAY => router = value.first_chunk::<4>().map(|octets| IpAddr::from(*octets)),
-        // Two bytes say which family; routers of the same one are told by RTA_GATEWAY.
+        // Skip the two-byte family. It must be IPv6, since IPv4 gateways use RTA_GATEWAY.
         RTA_VIA => router = value.get(2..).and_then(|v| v.first_chunk::<16>()).map(|o| Ipv6Addr::from(*o).into()),
         _ => {}
     });
@@ -95,7 +94,7 @@ fn decode(body: &[u8]) -> Option<Way> {
 mod tests {
     use super::*;
 
-    /// An answer as the kernel writes it.
+    /// Builds a route lookup reply in the kernel's format.
     fn answer(kind: u8, attributes: &[(u16, &[u8])]) -> Vec<u8> {
         let mut bytes = vec![AF_INET, 32, 0, 0, TABLE_MAIN, 0, 0, kind, 0, 0, 0, 0];
         attributes.iter().for_each(|(kind, value)| encode::attribute(&mut bytes, *kind, value));

@@ -1,4 +1,4 @@
-//! Tests of `notify`; what it promises, seen from outside.
+//! Tests of the `sd_notify` client.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

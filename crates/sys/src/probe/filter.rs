@@ -1,5 +1,4 @@
-//! A filter for the kernel: of all frames only those in which somebody claims certain addresses. Classic BPF, as a list of
-//! comparisons. Not here: understanding the frames (`probe.rs`).
+//! Classic BPF filters that pass only ARP and neighbour discovery frames about given addresses.
 
 use crate::announce::frames::{ICMPV6, NEIGHBOUR_ADVERTISEMENT, NEIGHBOUR_SOLICITATION};
 use socket2::SockFilter;
@@ -8,7 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// The kernel bounds the memory of a filter; with more addresses every claim passes.
 const ADDRESSES_MAX: usize = 256;
-/// Longer than any frame of interest.
+/// The capture length for accepted frames, large enough not to truncate any.
 const WHOLE: u32 = 0xffff;
 
 const LOAD_WORD: u16 = 0x20;
@@ -16,23 +15,23 @@ const LOAD_BYTE: u16 = 0x30;
 const IF_EQUAL: u16 = 0x15;
 const RETURN: u16 = 0x06;
 
-// Places in a frame, from its Ethernet header on.
+// Offsets from the start of the Ethernet header.
 const ARP_SENDER: u32 = 28;
 const IPV6_NEXT_HEADER: u32 = 20;
 /// The last four bytes of the source.
 const IPV6_SOURCE_END: u32 = 34;
 const ICMPV6_TYPE: u32 = 54;
-/// The last four bytes of the target; the first twelve are the reader's business.
+/// The last four bytes of the target address. User space compares the other twelve.
 const ICMPV6_TARGET_END: u32 = 74;
 
-/// Passes ARP whose sender has one of these, or neighbour advertisements for one that ends alike.
+/// Passes ARP frames from these addresses, or neighbour advertisements whose target has the same last four bytes.
 pub(super) fn claims(v6: bool, ips: &BTreeSet<IpAddr>) -> Vec<SockFilter> {
     let words = ips.iter().filter(|ip| ip.is_ipv6() == v6).map(|ip| last_word(*ip)).collect();
     let begin = if v6 { icmp(&[NEIGHBOUR_ADVERTISEMENT]) } else { Vec::new() };
     about(begin, if v6 { ICMPV6_TARGET_END } else { ARP_SENDER }, &words)
 }
 
-/// Passes ARP from this address, or neighbour solicitations from one that ends alike.
+/// Passes ARP frames from this address, or neighbour solicitations whose source has the same last four bytes.
 pub(super) fn requests_from(sender: IpAddr) -> Vec<SockFilter> {
     let words = BTreeSet::from([last_word(sender)]);
     match sender {
@@ -41,18 +40,19 @@ pub(super) fn requests_from(sender: IpAddr) -> Vec<SockFilter> {
     }
 }
 
-/// Passes questions for IPv6 addresses that end like one of these as well.
+/// Passes neighbour advertisements and solicitations whose target has the same last four bytes as one of these
+/// addresses.
 pub(super) fn claims_and_questions(ips: &BTreeSet<Ipv6Addr>) -> Vec<SockFilter> {
     let words = ips.iter().map(|ip| last_word((*ip).into())).collect();
     about(icmp(&[NEIGHBOUR_ADVERTISEMENT, NEIGHBOUR_SOLICITATION]), ICMPV6_TARGET_END, &words)
 }
 
-/// Nothing but ICMPv6 of these types goes on.
+/// A filter prefix that drops everything except ICMPv6 of these types.
 fn icmp(types: &[u8]) -> Vec<SockFilter> {
     let mut program = Vec::new();
     for (place, wanted) in [(IPV6_NEXT_HEADER, &[ICMPV6][..]), (ICMPV6_TYPE, types)] {
         program.push(SockFilter::new(LOAD_BYTE, 0, 0, place));
-        // Over the other comparisons, and over the end behind them.
+        // On a match, jump over the remaining comparisons and the drop instruction.
         let over = (1..=wanted.len() as u8).rev();
         program.extend(wanted.iter().zip(over).map(|(one, over)| SockFilter::new(IF_EQUAL, over, 0, u32::from(*one))));
         program.push(SockFilter::new(RETURN, 0, 0, 0));
@@ -63,7 +63,7 @@ fn icmp(types: &[u8]) -> Vec<SockFilter> {
 fn about(mut program: Vec<SockFilter>, place: u32, words: &BTreeSet<u32>) -> Vec<SockFilter> {
     program.push(SockFilter::new(LOAD_WORD, 0, 0, place));
     if words.len() > ADDRESSES_MAX {
-        // Only who has no address yet claims none.
+        // There are too many addresses to compare, so pass every frame with a non-zero address.
         program.push(SockFilter::new(IF_EQUAL, 1, 0, 0));
         program.push(SockFilter::new(RETURN, 0, 0, WHOLE));
     } else {

@@ -1,5 +1,6 @@
-//! Answering for IPv6 addresses that this machine serves although no interface has them any more; for IPv4 the kernel itself
-//! does, by the route that leads here. Not here: when, and for how long.
+//! Proxy neighbour discovery for IPv6 addresses that this host still serves after they were removed from the interface.
+//!
+//! IPv4 needs no proxy, because the kernel answers ARP for an address with a local route.
 
 use super::{Prober, filter, neighbour};
 use crate::announce::{frames, is_router};
@@ -9,34 +10,34 @@ use std::io;
 use std::net::{Ipv6Addr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// A socket for the questions of neighbours on one interface. Answering never waits; dropping it does, for some
+/// Answers neighbour solicitations on one interface. Answering never blocks, but dropping it does for several
 /// milliseconds.
 #[derive(Debug)]
 pub struct StandIn {
     prober: Prober,
     router: bool,
-    /// Keeps the interface, and a switch that reads along, in the groups in which the addresses are asked for.
+    /// Keeps the solicited-node multicast groups joined, on the interface and on snooping switches.
     _groups: UdpSocket,
 }
 
 impl StandIn {
-    /// To be made while the interface still has the addresses: then no question is missed. Needs CAP_NET_RAW.
+    /// Opens the proxy. Call this before removing the addresses, so that no solicitation is missed. Needs CAP_NET_RAW.
     ///
     /// # Errors
-    /// The interface is no Ethernet, or the kernel refuses.
+    /// Fails if the interface is not Ethernet or the socket cannot be opened.
     pub fn on(interface: &Interface, ips: &BTreeSet<Ipv6Addr>) -> io::Result<StandIn> {
         let prober = Prober::on(interface, true)?;
         prober.socket.attach_filter(&filter::claims_and_questions(ips))?;
         let groups = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
         for ip in ips {
-            // Two that end alike have one group, and of many hundred the kernel refuses the last ones: their neighbours ask
-            // again after a second, when the new owner answers.
+            // Joining fails if two addresses share a group, or beyond several hundred groups. Neighbours then retry
+            // after a second, when the new active node answers.
             let _ = groups.join_multicast_v6(&frames::asked_at(*ip), interface.index);
         }
         Ok(StandIn { prober, router: is_router(&interface.name), _groups: groups })
     }
 
-    /// Answers what was asked meanwhile. An address that another machine claims leaves `ips`: that one answers for it now.
+    /// Answers pending solicitations. An address that another host advertises is removed from `ips`.
     ///
     /// # Errors
     /// The interface is gone or down.
@@ -49,14 +50,14 @@ impl StandIn {
         })?;
         for question in asked.iter().filter(|question| ips.contains(&question.target)) {
             let frame = frames::answer(own, question.target, self.router, (question.mac, question.sender));
-            // One that finds no room is asked for again.
+            // If the queue is full, the neighbour will ask again.
             let _ = self.prober.socket.send_to(&frame, &self.prober.to);
         }
         Ok(())
     }
 }
 
-/// Readable when somebody asked.
+/// The descriptor is readable when a frame has arrived.
 impl AsFd for StandIn {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.prober.as_fd()

@@ -1,4 +1,4 @@
-//! Tests of `probe`; what it promises, seen from outside.
+//! Tests of ARP probes and neighbour discovery.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -94,7 +94,7 @@ fn who_has_an_address_answers_and_nobody_else_does() {
                 });
             }
         }
-        // The other machine asks too: that it has nothing yet is to be told from having it.
+        // A probe from the other host must be distinguishable from a claim.
         let asked = right.run(|| {
             let interface = Netlink::open().unwrap().interface("right").unwrap();
             [("10.9.0.60", false), ("fd09::60", true)]
@@ -129,7 +129,7 @@ fn who_listens_for_some_addresses_is_woken_by_claims_on_them_alone() {
             for (watched, hears_other) in [(BTreeSet::from([wanted]), false), ((0..400).map(many).collect(), true)] {
                 ear.hear_only(&watched).unwrap();
                 ear.heard().unwrap();
-                // A cable of one kernel hands frames over in their order.
+                // A veth pair delivers frames in order.
                 let mut heard = Vec::new();
                 wait_for(&ear, || {
                     announcer.announce(other).unwrap();
@@ -143,7 +143,7 @@ fn who_listens_for_some_addresses_is_woken_by_claims_on_them_alone() {
     });
 }
 
-/// As long as nobody else has them, and not as their owner.
+/// The proxy must stop answering once another host advertises the address.
 #[test]
 fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
     in_private_network(|| {
@@ -163,7 +163,7 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
             }
             client.join().unwrap().unwrap();
         });
-        // A probe for duplicates hears of it too, and nobody hears of an address that only ends alike.
+        // Duplicate address detection gets an answer too, but a similar address does not.
         let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
         let prober = right.run(|| Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), true).unwrap());
         wait_for(&nothing, || {

@@ -1,4 +1,4 @@
-//! Tests of `realtime`; what it promises, seen from outside.
+//! Tests of memory locking, scheduling and OOM settings.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -42,11 +42,11 @@ fn fifo_holds_for_the_thread_and_is_reset_in_children() {
     .unwrap();
 }
 
-/// Only where the processor controller has a hierarchy of its own can a test make a group without a budget.
+/// Needs cgroup v1, where a test can create a CPU cgroup without a real-time budget.
 #[test]
 fn a_group_without_a_budget_is_left_or_else_named_and_the_highest_nice_value_taken() {
     let root = Path::new("/sys/fs/cgroup/cpu");
-    // With the marker of `systole_lab::skip`, which this crate cannot use.
+    // `SKIPPED` is the marker of `systole_lab::skip`, on which this crate cannot depend.
     assert!(root.join("cpu.rt_runtime_us").exists(), "SKIPPED: this test needs cgroup v1 and CONFIG_RT_GROUP_SCHED");
     let group = root.join(format!("systole-test-{}", std::process::id()));
     std::fs::create_dir(&group).expect("this test needs root");

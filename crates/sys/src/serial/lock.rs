@@ -1,5 +1,5 @@
-//! Lock files of serial lines as UUCP began them and every terminal program respects them: `LCK..ttyS0` with the
-//! owner's process id. Not here: the line itself.
+//! UUCP-style lock files for serial ports, such as `LCK..ttyS0` with the owner's process ID. Terminal programs respect
+//! them.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
@@ -7,26 +7,26 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Where they are looked for; the first that can be written to is used.
+/// The lock directories. The first writable one is used.
 pub(super) const DIRECTORIES: [&str; 2] = ["/run/lock", "/var/lock"];
 
 /// Stale locks removed before giving up.
 const TRIES: usize = 5;
-/// Other programs lock a line first and open it then.
+/// How long another program may take to open a port after locking it.
 const OPENS_WITHIN: Duration = Duration::from_secs(5);
 
-/// Held as long as it lives; the file goes with it.
+/// A lock file, which is removed on drop.
 #[derive(Debug)]
 pub(super) struct Lock {
     path: PathBuf,
-    /// Locked with flock, which ends with the process, whatever became of the file: its number may be another program's by
-    /// then, or after a restart in a container our own.
+    /// Holds an flock, which ends with this process. The process ID alone is unreliable: it may be reused, in a
+    /// container even by our own successor.
     _file: File,
 }
 
 impl Lock {
-    /// Takes the lock of `line`. `Ok(None)` where no directory can be written to, since then nobody else locks there
-    /// either; an error in words when a living process has it.
+    /// Locks a port, or fails if a running process has locked it. Returns `Ok(None)` if no lock directory is writable,
+    /// since other programs cannot lock it then either.
     pub fn take<D: AsRef<Path>>(line: &Path, directories: &[D]) -> io::Result<Option<Lock>> {
         let name = format!("LCK..{}", name_of(line));
         for directory in directories {
@@ -42,7 +42,7 @@ impl Lock {
     fn take_in(line: &Path, directory: &Path, name: &str) -> io::Result<Lock> {
         let path = directory.join(name);
         let (draft, file) = draft(directory, name)?;
-        let mut result = Err(held(line, &path, "it keeps coming back"));
+        let mut result = Err(held(line, &path, "the lock file keeps being recreated"));
         for _ in 0..TRIES {
             // Linking is the atomic step: the file appears with its content, or not at all.
             match fs::hard_link(&draft, &path) {
@@ -74,7 +74,7 @@ impl Drop for Lock {
     }
 }
 
-/// The file under another name, complete and locked.
+/// Writes and flocks the lock file under a temporary name.
 fn draft(directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
     let path = directory.join(format!("{name}.{}", std::process::id()));
     let _ = fs::remove_file(&path);
@@ -84,8 +84,8 @@ fn draft(directory: &Path, name: &str) -> io::Result<(PathBuf, File)> {
     Ok((path, file))
 }
 
-/// The owner of the lock, in words. `None` if its program has ended; a lock of ours counts as ended when nobody holds its
-/// flock.
+/// Describes the owner of a lock, or returns `None` if the lock is stale. A lock with our own process ID is stale
+/// unless it is flocked.
 fn living_owner(path: &Path, line: &Path) -> io::Result<Option<String>> {
     let mut file = match File::open(path) {
         Ok(file) => file,
@@ -99,26 +99,25 @@ fn living_owner(path: &Path, line: &Path) -> io::Result<Option<String>> {
         return Ok(None);
     }
     let Ok(pid) = text.parse::<u32>() else {
-        return Ok(Some(format!("it does not name a process ({text:.20})")));
+        return Ok(Some(format!("the lock file contains no process ID ({text:.20})")));
     };
     let busy = matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     if pid == std::process::id() {
-        return Ok(busy.then(|| "this very program uses it already".to_owned()));
+        return Ok(busy.then(|| "this process already uses it".to_owned()));
     }
     let age = || file.metadata().and_then(|facts| facts.modified()).ok()?.elapsed().ok();
     let used = busy || is_alive(pid) && (has_open(pid, line) || age().is_some_and(|age| age < OPENS_WITHIN));
     Ok(used.then(|| format!("process {pid} uses it")))
 }
 
-/// One that has ended stays in the table until its parent asks for it.
+/// Whether the process exists and is not a zombie.
 fn is_alive(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // Behind the name, which may hold anything.
+    // The state follows the process name, which may contain any character.
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['Z', 'X']))
 }
 
-/// The other processes that have the line open, as far as this process may see. A login that waits there locks nothing, and
-/// takes half of what arrives.
+/// The names of other visible processes that have the port open. A getty takes no lock, but steals part of the input.
 pub fn users(line: &Path) -> Vec<String> {
     let device = fs::canonicalize(line).unwrap_or_else(|_| line.to_owned());
     let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
@@ -131,7 +130,7 @@ pub fn users(line: &Path) -> Vec<String> {
         .collect()
 }
 
-/// True also where that cannot be seen.
+/// Whether the process has the port open. Assumes so if that cannot be checked.
 fn has_open(pid: u32, line: &Path) -> bool {
     let Ok(device) = fs::metadata(line) else { return true };
     let Ok(open) = fs::read_dir(format!("/proc/{pid}/fd")) else { return true };
@@ -141,14 +140,15 @@ fn has_open(pid: u32, line: &Path) -> bool {
 
 fn held(line: &Path, lock: &Path, owner: &str) -> io::Error {
     let text = format!(
-        "the serial line {} is locked by {}: {owner}; end that program, or remove the file if it is wrong",
+        "serial port {} is locked by {}: {owner}; stop that program, or remove the lock file if it is stale",
         line.display(),
         lock.display()
     );
     io::Error::new(io::ErrorKind::ResourceBusy, text)
 }
 
-/// The path below /dev without slashes; of the device itself, so that two names of one adapter are one lock.
+/// The device's path below /dev, without slashes. Symbolic links are resolved, so that all names of a port share one
+/// lock.
 fn name_of(line: &Path) -> String {
     let real = fs::canonicalize(line).unwrap_or_else(|_| line.to_owned());
     let below = real.strip_prefix("/dev").unwrap_or(&real);

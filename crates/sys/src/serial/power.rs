@@ -1,6 +1,7 @@
-//! Whether a serial port tells of the power of the machine at its other end: the DTR of that one is our DCD, which falls with
-//! its power and stays while it is frozen or busy. While a line is trusted so the kernel hangs it up when DCD falls, and
-//! nobody has to look but at USB adapters. Not here: hearing the hang-up (reader.rs), what follows from it.
+//! Detects a power failure of the peer from the carrier (DCD) of a serial port.
+//!
+//! A null-modem cable connects the peer's DTR to our DCD, which drops when the peer loses power but not when it hangs.
+//! The kernel then hangs up the port; only USB adapters need polling. See reader.rs for how the hang-up is noticed.
 
 use rustix::io::Errno;
 use rustix::termios::{ControlModes, OptionalActions, tcgetattr, tcsetattr};
@@ -9,10 +10,10 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 
 /// The major numbers of pseudo terminals.
 const PSEUDO: std::ops::RangeInclusive<u32> = 136..=143;
-/// Those of USB adapters: ttyUSB and ttyACM.
+/// The major numbers of USB adapters: ttyUSB and ttyACM.
 const ADAPTERS: [u32; 2] = [188, 166];
 
-/// What the other machine, or the plug, puts on the lines of a port.
+/// The input modem signals of a serial port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Signals {
     pub dcd: bool,
@@ -20,7 +21,7 @@ pub struct Signals {
     pub cts: bool,
 }
 
-/// `None` where a port has no such lines.
+/// Reads the modem signals. `None` if the port has none.
 pub(super) fn signals(line: &impl AsFd) -> io::Result<Option<Signals>> {
     let mut bits: libc::c_int = 0;
     // SAFETY: TIOCMGET writes one int, which lives through the call.
@@ -35,8 +36,9 @@ pub(super) fn signals(line: &impl AsFd) -> io::Result<Option<Signals>> {
     }
 }
 
-/// From now on the line hangs up when its signal falls, if it is up; false where it is not. `heard`: somebody has just spoken
-/// on it. A pseudo terminal has no signals: that is its only sign that somebody is there, and its hang-up that he is gone.
+/// Makes the port hang up on carrier loss. Returns false if the carrier is already down.
+///
+/// A pseudo-terminal has no carrier, so `heard` (data have just arrived) takes its place.
 pub(super) fn trust(line: &impl AsFd, heard: bool) -> bool {
     let is_up = || match signals(line) {
         Ok(Some(signals)) => signals.dcd,
@@ -46,16 +48,16 @@ pub(super) fn trust(line: &impl AsFd, heard: bool) -> bool {
     if !is_up() || set_local(line, false).is_err() {
         return false;
     }
-    // It may have fallen before the kernel looked after it, which would never hang up then.
+    // Check again: if the carrier dropped before CLOCAL was cleared, the kernel would never hang up.
     let trusted = is_up();
     if !trusted {
-        // Fails only on a line that is gone, which shows by itself.
+        // This fails only if the port is gone, which the next read reports.
         let _ = set_local(line, true);
     }
     trusted
 }
 
-/// CLOCAL: the signals mean nothing.
+/// Sets or clears CLOCAL, which makes the kernel ignore modem signals.
 fn set_local(line: &impl AsFd, local: bool) -> Result<(), Errno> {
     let mut settings = tcgetattr(line)?;
     settings.control_modes.set(ControlModes::CLOCAL, local);
@@ -70,11 +72,11 @@ fn major(line: &impl AsFd) -> Option<u32> {
     rustix::fs::fstat(line).ok().map(|facts| rustix::fs::major(facts.st_rdev))
 }
 
-/// Polls whether the signal of a trusted line has fallen.
+/// A function that polls whether a port has lost its carrier.
 pub(super) type Fallen = Box<dyn Fn(&OwnedFd) -> bool + Send>;
 
-/// The kernel hangs up every port of a mainboard. With USB adapters that is left to the driver, and some never do (cp210x), so their
-/// signal is asked for as well.
+/// Returns a carrier poll for USB adapters, since some of their drivers (cp210x) never hang up. Built-in ports need
+/// none.
 pub(super) fn asked(line: &impl AsFd) -> Option<Fallen> {
     let fallen = |line: &OwnedFd| matches!(signals(line), Ok(Some(signals)) if !signals.dcd);
     major(line).filter(|major| ADAPTERS.contains(major)).map(|_| Box::new(fallen) as Fallen)

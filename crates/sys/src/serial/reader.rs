@@ -1,6 +1,7 @@
-//! Reads a line in a thread of its own. Looking whether a terminal has bytes (`poll`, `read`) waits for the kernel's worker
-//! that brings them, and that one is an ordinary thread: on a busy machine a real-time caller stood still for 0.1 s, with
-//! all its networks. Not here: what the bytes mean.
+//! Reads a serial port in a separate thread.
+//!
+//! `poll` and `read` on a terminal wait for a kernel worker of ordinary priority. Under load that can stall a real-time
+//! caller, and so all its links, for 0.1 s.
 
 use super::power::{self, Fallen};
 use crate::realtime;
@@ -13,20 +14,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// As much as a line of 460,800 baud brings in a tenth of a second.
+/// The read size: about 0.1 s of data at 460,800 baud.
 const PORTION: usize = 4096;
-/// It calls the kernel and nothing else.
+/// A small stack is enough, because the thread only makes system calls.
 const STACK: usize = 64 * 1024;
-/// Between two looks whether the power signal of a line can be trusted. A cable with a loose contact hangs up no more often.
+/// The interval between attempts to enable carrier monitoring, which limits hang-ups from a loose contact.
 const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
-/// Between two questions for the signal of a line that the kernel may not hang up.
+/// The carrier polling interval for ports that the kernel may not hang up.
 const ASK: Duration = Duration::from_millis(100);
 
-/// What comes from a line, and whether that line reports the power of the other machine.
+/// The reader thread's output: the received bytes, and whether the carrier is being monitored.
 #[derive(Debug)]
 pub(super) struct Incoming {
-    /// A pipe that never keeps anybody waiting. It ends when the line hangs up.
+    /// A non-blocking pipe, which reaches end of file when the port hangs up.
     pub bytes: OwnedFd,
     pub powered: Arc<AtomicBool>,
 }
@@ -40,14 +41,14 @@ struct Reader {
     ask_at: Instant,
 }
 
-/// Begins to read. The thread ends when the line hangs up, or when nobody holds the pipe any more. `again`: the line has just
-/// hung up, and is not trusted at once.
+/// Starts the reader thread, which ends on a hang-up or when the pipe is closed. `again` delays carrier monitoring
+/// after a hang-up.
 pub(super) fn start(line: OwnedFd, again: bool) -> io::Result<Incoming> {
     let fallen = power::asked(&line);
     start_asking(line, again, fallen)
 }
 
-/// The same where `fallen` tells of the signal.
+/// Like `start`, with an explicit function for polling the carrier.
 pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<Fallen>) -> io::Result<Incoming> {
     let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     rustix::fs::fcntl_setfl(&read, OFlags::NONBLOCK)?;
@@ -58,7 +59,7 @@ pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<Fallen>) -
     let priority = realtime::fifo_priority();
     std::thread::Builder::new().name("serial".into()).stack_size(STACK).spawn(move || {
         if let Some(priority) = priority {
-            // The caller has the right; without it bytes come a little later.
+            // Use the caller's real-time priority. A failure only adds a little latency.
             let _ = realtime::become_fifo(Some(priority));
         }
         while reader.carry() {}
@@ -67,16 +68,18 @@ pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<Fallen>) -
 }
 
 impl Reader {
-    /// One portion. False at the end.
+    /// Copies one chunk from the port to the pipe. Returns false when the thread should end.
     fn carry(&mut self) -> bool {
-        let asks = self.fallen.as_ref().filter(|_| self.powered.load(Ordering::Relaxed));
+        let asks = if self.powered.load(Ordering::Relaxed) { self.fallen.as_ref() } else { None };
         let mut fds =
             [PollFd::new(&self.line, PollFlags::IN), PollFd::from_borrowed_fd(self.to.as_fd(), PollFlags::empty())];
         if poll(&mut fds, asks.map(|_| ASK)).is_err() || broken(&fds[1]) {
             return false;
         }
-        // However much comes meanwhile: what an adapter still has in its buffer is no sign of life.
-        if let Some(fallen) = asks.filter(|_| Instant::now() >= self.ask_at) {
+        // Poll the carrier even while data arrive: they may only be left over in the adapter's buffer.
+        if let Some(fallen) = asks
+            && Instant::now() >= self.ask_at
+        {
             self.ask_at = Instant::now() + ASK;
             if fallen(&self.line) {
                 return false;
@@ -97,8 +100,8 @@ impl Reader {
         }
     }
 
-    /// A peer that speaks has power: if the signal is up too, its fall will mean something. Asked here because some adapters
-    /// take a while to answer; known before the bytes are passed on.
+    /// Tries to enable carrier monitoring, since arriving data show that the peer has power. This runs in the reader
+    /// thread because some adapters are slow to answer, and before the data are passed on.
     fn look(&mut self) {
         if !self.powered.load(Ordering::Relaxed) && Instant::now() >= self.look_at {
             self.look_at = Instant::now() + LOOK_AGAIN;

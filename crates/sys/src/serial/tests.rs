@@ -1,4 +1,4 @@
-//! Tests of `serial`; what it promises, seen from outside.
+//! Tests of serial ports and their lock files, on pseudo-terminals.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -6,7 +6,7 @@ use crate::pty::{Pty, lose_carrier, null_modem};
 use crate::testing::{LONG, until, wait_for};
 use std::fs;
 
-/// A line without a lock directory, at the usual speed.
+/// Opens a port at 19200 baud without a lock file.
 fn line(pty: &Pty) -> SerialLink {
     SerialLink::open_locking::<&str>(&pty.path, 19200, &[]).unwrap()
 }
@@ -18,7 +18,7 @@ fn read(link: &mut SerialLink) -> Vec<u8> {
     buf[..n].to_vec()
 }
 
-/// Copies one portion over the cable.
+/// Copies one chunk between the two ends of the simulated cable.
 fn carry(from: &Pty, to: &Pty) {
     let mut buf = [0_u8; 4096];
     let n = rustix::io::read(&from.master, &mut buf).unwrap();
@@ -80,7 +80,7 @@ fn a_stuck_line_takes_no_more_and_never_blocks() {
     let written = (0..1000).map(|_| link.write(&[b'x'; 512]).unwrap()).take_while(|n| *n > 0).sum::<usize>();
     // A further write may succeed: the kernel moves bytes to the other end's input buffer in the background.
     assert!((1..1000 * 512).contains(&written), "{written} bytes were taken");
-    // A pty hands its bytes straight to the other side; what counts is that asking and throwing away works.
+    // A pty has no output queue, so check only that querying and flushing succeed.
     link.queued_output().unwrap();
     link.discard_output().unwrap();
     assert_eq!(link.queued_output().unwrap(), 0);
@@ -110,7 +110,7 @@ fn a_line_is_trusted_with_the_first_word_and_hangs_up_when_the_signal_falls() {
     assert!(lose_carrier(&link.fd).unwrap());
     let fd = link.as_fd().try_clone_to_owned().unwrap();
     assert_eq!(wait_for(&fd, || link.read(&mut [0; 10]).err()).kind(), io::ErrorKind::BrokenPipe);
-    // The port is there again at once; a loose contact must not hang it up without end.
+    // After reopening, the carrier is ignored for a while, so that a loose contact cannot cause endless hang-ups.
     let mut link = link.open_again().unwrap();
     rustix::io::write(&pty.master, b"back").unwrap();
     assert_eq!(read(&mut link), b"back");
@@ -163,7 +163,7 @@ fn refusals_are_in_words() {
     let text = open("/dev/ttyNONE", 19200);
     assert!(text.contains("/dev/ttyNONE") && text.contains("no such device"), "{text}");
     let text = open("/dev/null", 19200);
-    assert!(text.contains("no working serial line"), "{text}");
+    assert!(text.contains("not a serial port"), "{text}");
     let text = open("/dev/ttyS0", 12345);
     assert!(text.contains("12345") && text.contains("19200"), "{text}");
 }
@@ -184,13 +184,13 @@ fn the_lock_is_there_while_the_line_is_open() {
     let alias = dir.path().join("modem");
     std::os::unix::fs::symlink(&pty.path, &alias).unwrap();
     let text = SerialLink::open_locking(&alias, 19200, &[dir.path()]).unwrap_err().to_string();
-    assert!(text.contains("this very program"), "{text}");
+    assert!(text.contains("this process already uses it"), "{text}");
     drop(link);
     assert!(!file.exists());
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "only the alias is left");
 }
 
-/// As if it had been written an hour ago.
+/// Writes a lock file dated one hour ago.
 fn old_lock(file: &Path, pid: u32) {
     fs::write(file, format!("{pid:>10}\n")).unwrap();
     let hour = std::time::Duration::from_secs(3600);
@@ -212,17 +212,17 @@ fn a_lock_counts_while_its_process_has_the_line() {
     assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
     assert!(refused.to_string().contains(&format!("process {} uses it", terminal.id())), "{refused}");
     assert!(file.exists());
-    // The number of a program that has ended belongs to one that has nothing to do with the line.
+    // The lock's process ID has been reused by an unrelated program.
     old_lock(&file, other.id());
     drop(open().unwrap());
     // A process that has just locked the line is about to open it.
     fs::write(&file, format!("{:>10}\n", other.id())).unwrap();
     assert_eq!(open().unwrap_err().kind(), io::ErrorKind::ResourceBusy);
-    // Ended, and nobody has asked how.
+    // The lock's owner is a zombie.
     other.kill().unwrap();
     until(|| fs::read_to_string(format!("/proc/{}/stat", other.id())).unwrap().contains(") Z "));
     drop(open().unwrap());
-    // Another one of ours shows by its flock, whether it has the line yet or not.
+    // Another Systole process is recognised by its flock, even before it opens the port.
     old_lock(&file, terminal.id());
     terminal.kill().unwrap();
     terminal.wait().unwrap();
@@ -233,11 +233,11 @@ fn a_lock_counts_while_its_process_has_the_line() {
     held.unlock().unwrap();
     drop(open().unwrap());
     other.wait().unwrap();
-    // Left by an earlier life with our own number, and by one that died between creating and writing.
+    // Stale locks: one with our own process ID, and one whose owner died before writing it.
     for left in [format!("{:>10}\n", std::process::id()), String::new()] {
         fs::write(&file, left).unwrap();
         drop(open().unwrap());
     }
     fs::write(&file, "minicom").unwrap();
-    assert!(open().unwrap_err().to_string().contains("does not name a process"));
+    assert!(open().unwrap_err().to_string().contains("contains no process ID"));
 }

@@ -1,4 +1,4 @@
-//! Tests of `signals`; what it promises, seen from outside.
+//! Tests of signal delivery through the pipe.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -18,7 +18,7 @@ fn set(status: &str, name: &str) -> u64 {
     u64::from_str_radix(digits.trim(), 16).unwrap()
 }
 
-/// One listener a process: the tests take turns.
+/// Serialises the tests, because a process can have only one signal reader.
 static TURN: Mutex<()> = Mutex::new(());
 
 fn turn() -> MutexGuard<'static, ()> {
@@ -62,7 +62,7 @@ fn children_have_no_signal_blocked_ignored_or_caught() {
     let wanted = [Signal::Terminate, Signal::Interrupt, Signal::HangUp];
     let _signals = Signals::open(&wanted).unwrap();
     let bits = wanted.iter().fold(0, |bits, s| bits | 1_u64 << (s.number() - 1));
-    // With and without a process group: std takes different ways for some settings.
+    // Test with and without a process group, because std may spawn differently for each.
     for own_group in [false, true] {
         let mut child = Command::new("cat");
         child.arg("/proc/self/status");
@@ -83,7 +83,7 @@ fn only_one_listens_and_kill_cannot_be_caught() {
     assert_eq!(Signals::open(&[Signal::User2]).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
     drop(first);
     assert!(Signals::open(&[Signal::Kill]).is_err());
-    // The refused one let go again; a signal that arrives while nobody listens is without effect.
+    // The failed `open` has released the reader, and a signal that arrives without a reader is dropped.
     send_to_this_thread(Signal::User2);
     assert_eq!(Signals::open(&[Signal::User2]).unwrap().next(), None);
 }

@@ -1,4 +1,4 @@
-//! Tests of `spawn`; what it promises, seen from outside.
+//! Tests of the bridge socket and of process groups.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -15,7 +15,7 @@ fn a_child_speaks_over_its_standard_input() {
     let (mut ours, theirs) = bridge_pair().unwrap();
     let mut child = Command::new("sh").args(["-c", "echo hello >&0"]).stdin(Stdio::from(theirs)).spawn().unwrap();
     let mut text = String::new();
-    // Ends at the child's end, as its copy is the only one left.
+    // The read ends when the child exits, since it holds the only other descriptor.
     ours.read_to_string(&mut text).unwrap();
     assert_eq!(text, "hello\n");
     assert!(child.wait().unwrap().success());
@@ -50,7 +50,7 @@ fn something_else_than_a_bridge_is_refused_in_words() {
 
 #[test]
 fn a_pidfd_tells_the_end_and_the_group_dies_with_its_children() {
-    // The shell starts a child in the same group and tells its number; both must be gone.
+    // The shell starts a child in its own process group and prints the child's ID. Both must be killed.
     let mut shell = Command::new("sh")
         .args(["-c", "sleep 1000 & echo $!; wait"])
         .process_group(0)

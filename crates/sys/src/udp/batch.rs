@@ -1,6 +1,7 @@
-//! Several datagrams by one system call. In a flood the calls cost more than the frames; at rest the second call, which
-//! would only find the socket empty, is saved.
-//! Not here: what the kernel's stamps mean (receive.rs).
+//! Receives several datagrams per system call with `recvmmsg`.
+//!
+//! In a flood, system calls cost more than decoding. When idle, this saves the second call that would find the socket
+//! empty.
 
 use socket2::{SockAddr, SockAddrStorage, Socket};
 use std::io;
@@ -8,17 +9,17 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 
 pub(super) const DATAGRAMS: usize = 16;
-/// No datagram is longer.
+/// The buffer size per datagram, which fits the largest possible one.
 const ROOM: usize = 64 * 1024;
 
-/// Room for the datagrams of one call. Only the pages that were written to are resident.
+/// The buffers for one batch of datagrams. Only pages that have been written to are resident.
 #[derive(Debug)]
 pub struct Batch {
     bytes: Vec<u8>,
     envelopes: [Envelope; DATAGRAMS],
 }
 
-/// What the kernel tells of one datagram.
+/// The metadata of one received datagram.
 #[derive(Debug, Default, Clone, Copy)]
 struct Envelope {
     len: usize,
@@ -26,7 +27,7 @@ struct Envelope {
     from: Option<SocketAddr>,
 }
 
-/// Room for one stamp (header 16, two words 16) and then some, aligned as the kernel's headers want it.
+/// An aligned buffer for control messages. A timestamp needs 32 bytes.
 #[derive(Clone, Copy)]
 #[repr(C, align(8))]
 struct Control([u8; 64]);
@@ -38,7 +39,7 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Never waits. Gives how many datagrams came.
+    /// Receives the waiting datagrams without blocking, and returns their number.
     pub(super) fn fill(&mut self, socket: &Socket) -> io::Result<usize> {
         let mut controls = [Control([0; 64]); DATAGRAMS];
         let mut senders: [SockAddrStorage; DATAGRAMS] = std::array::from_fn(|_| SockAddrStorage::zeroed());
@@ -71,14 +72,15 @@ impl Batch {
         Ok(count)
     }
 
-    /// Each with the kernel's stamp and its sender. Those beyond the last count are stale.
+    /// The datagrams with their timestamps and senders. Entries beyond the count returned by `fill` are stale.
     pub(super) fn datagrams(&self) -> impl Iterator<Item = (&[u8], Option<u64>, Option<SocketAddr>)> {
         let rooms = self.bytes.chunks_exact(ROOM).zip(&self.envelopes);
         rooms.map(|(room, envelope)| (room.get(..envelope.len).unwrap_or(room), envelope.stamp, envelope.from))
     }
 }
 
-/// The first control message, when it is the stamp: a length as wide as a pointer, level, kind, seconds, nanoseconds.
+/// Parses the first control message as a timestamp. Its layout is a pointer-sized length, level, type, seconds and
+/// nanoseconds.
 fn stamp(control: &[u8]) -> Option<u64> {
     const WORD: usize = size_of::<usize>();
     let number = |at: usize| control.get(at..)?.first_chunk::<4>().map(|b| i32::from_ne_bytes(*b));

@@ -1,12 +1,12 @@
-//! A socket from which one machine is asked, over whatever interface leads there, and on which its answers come back.
-//! Not here: links that are bound to an interface (udp.rs).
+//! A UDP client socket for requests to one host, over whichever interface the route selects.
 
 use super::open;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// It is not connected: a machine with several addresses may answer from another one, and this one's own may change.
+/// A client socket. It is left unconnected, because a multihomed host may reply from another address and ours may
+/// change.
 #[derive(Debug)]
 pub struct Caller {
     socket: UdpSocket,
@@ -14,6 +14,7 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Opens a non-blocking socket for requests to one address.
     pub fn to(to: SocketAddr) -> io::Result<Caller> {
         let any = if to.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
         let socket = UdpSocket::bind((any, 0))?;
@@ -21,7 +22,8 @@ impl Caller {
         Ok(Caller { socket, to })
     }
 
-    /// For a machine whose address is not known. `services` as for [`UdpLink::bcast`](super::UdpLink::bcast).
+    /// Opens a broadcasting socket, for a host whose address is unknown. See [`UdpLink::bcast`](super::UdpLink::bcast)
+    /// for `services`.
     pub fn to_all(device: &str, port: u16, services: &[IpAddr]) -> io::Result<Caller> {
         let to = SocketAddr::from((open::broadcast_address(device, services)?, port));
         let socket = open::sender(device, to)?;
@@ -29,10 +31,12 @@ impl Caller {
         Ok(Caller { socket: socket.into(), to })
     }
 
+    /// The destination address.
     pub fn peer(&self) -> SocketAddr {
         self.to
     }
 
+    /// Sends one datagram to the destination.
     pub fn send(&self, bytes: &[u8]) -> io::Result<()> {
         self.socket.send_to(bytes, self.to).map(drop)
     }

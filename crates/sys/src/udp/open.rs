@@ -1,15 +1,14 @@
-//! Making the sockets of a datagram medium, with errors a person understands.
-//! Not here: using them.
+//! Creates the sockets of a UDP link, with error messages that say what to do.
 
 use crate::netlink::Netlink;
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// As Heartbeat marks its datagrams: low delay. The kernel derives its own queue's priority from it.
+/// The low-delay type of service, as in Heartbeat. The kernel also derives the queueing priority from it.
 const LOW_DELAY: u32 = 0x10;
 
-/// With whom a receiving socket may share its port.
+/// How a receiving socket shares its port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Share {
     /// SO_REUSEADDR
@@ -24,7 +23,7 @@ pub(super) fn receiver(device: &str, at: SocketAddr, share: Share) -> io::Result
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(share == Share::AddressAndPort)?;
     if at.is_ipv6() {
-        // Otherwise it would take the port from an IPv4 medium too.
+        // A dual-stack socket would also occupy the port of an IPv4 link.
         socket.set_only_v6(true)?;
     }
     super::receive::note_arrival(&socket)?;
@@ -44,7 +43,7 @@ pub(super) fn sender(device: &str, to: SocketAddr) -> io::Result<Socket> {
 }
 
 fn bound(device: &str, family: SocketAddr) -> io::Result<Socket> {
-    // First, so that a missing interface is called missing and not a refused option.
+    // Look the interface up first, for a clear error if it does not exist.
     index(device)?;
     let socket = Socket::new(Domain::for_address(family), Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
     socket.bind_device(Some(device.as_bytes())).map_err(|e| {
@@ -57,28 +56,30 @@ fn bound(device: &str, family: SocketAddr) -> io::Result<Socket> {
 fn cannot_bind(device: &str, at: SocketAddr, e: &io::Error) -> io::Error {
     let cure = match e.kind() {
         io::ErrorKind::PermissionDenied => "run as root, give the process CAP_NET_BIND_SERVICE, or set udpport",
-        io::ErrorKind::AddrInUse => "another program has this port to itself; end it, or set udpport on all nodes",
-        _ => "look at the interface's addresses with `ip addr`",
+        io::ErrorKind::AddrInUse => {
+            "another program is using this port; stop it, or set a different udpport on all nodes"
+        }
+        _ => "check the interface's addresses with `ip addr`",
     };
-    io::Error::new(e.kind(), format!("cannot receive on {at} of interface {device}: {e}; {cure}"))
+    io::Error::new(e.kind(), format!("cannot listen on {at} on interface {device}: {e}; {cure}"))
 }
 
-/// The number of an interface; an error in words when there is none of the name. Asked over netlink: for the older call the
-/// kernel would look for a module of that name, and wait for it.
+/// Looks up an interface index over netlink. For an unknown name, `if_nametoindex` would block while the kernel tries
+/// to load a module.
 pub(super) fn index(device: &str) -> io::Result<u32> {
     Netlink::open()?.interface(device).map(|interface| interface.index).map_err(|e| match e.kind() {
-        io::ErrorKind::NotFound => io::Error::new(e.kind(), format!("{e}; `ip link` shows those there are")),
+        io::ErrorKind::NotFound => io::Error::new(e.kind(), format!("{e}; list the interfaces with `ip link`")),
         _ => io::Error::new(e.kind(), format!("cannot look up interface {device}: {e}")),
     })
 }
 
-/// Where a broadcast on this interface goes: as configured, else the last address of its first network. That of a service
-/// address counts only if there is nothing else: it may stand before the node's own one, in another network.
+/// The interface's broadcast address: the configured one, or the last address of its first subnet. Service addresses
+/// are a last resort, since they may be listed first and be in another subnet.
 pub(super) fn broadcast_address(device: &str, services: &[IpAddr]) -> io::Result<Ipv4Addr> {
     let mut netlink = Netlink::open()?;
     let interface = netlink.interface(device)?;
     if !interface.broadcast {
-        return Err(no_broadcast(device, "it cannot broadcast; use ucast or mcast on it"));
+        return Err(no_broadcast(device, "it does not support broadcast; use ucast or mcast"));
     }
     let on_it = netlink.addresses()?.into_iter().filter(|a| a.index == interface.index);
     let (own, moving): (Vec<_>, Vec<_>) = on_it.partition(|a| !services.contains(&a.ip));
@@ -99,7 +100,10 @@ pub(super) fn join_v4(socket: &Socket, group: Ipv4Addr, index: u32) -> io::Resul
     socket.join_multicast_v4_n(&group, &InterfaceIndexOrAddress::Index(index)).map_err(|e| {
         io::Error::new(
             e.kind(),
-            format!("cannot join multicast group {group}: {e}; a group is 224.0.0.0 to 239.255.255.255"),
+            format!(
+                "cannot join multicast group {group}: {e}; the address must be between 224.0.0.0 and \
+                 239.255.255.255"
+            ),
         )
     })?;
     // Only this group, not whatever another program on this machine has joined.
@@ -113,7 +117,7 @@ pub(super) fn send_multicast_v4(socket: &Socket, index: u32, ttl: u8, loopback: 
     socket.set_multicast_loop_v4(loopback)
 }
 
-/// A broadcast stays on its wire, whatever the routing table says (SO_DONTROUTE).
+/// Keeps broadcasts on the local segment, whatever the routing table says (SO_DONTROUTE).
 pub(super) fn never_route(socket: &Socket) -> io::Result<()> {
     super::receive::switch_on(socket, libc::SO_DONTROUTE)
 }

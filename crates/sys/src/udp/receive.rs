@@ -1,5 +1,4 @@
-//! Reading a datagram together with the moment at which the kernel took it in.
-//! Not here: what is in it.
+//! Receives datagrams with the kernel's arrival timestamps.
 
 use super::batch::{self, Batch};
 use super::{Received, would_block};
@@ -13,12 +12,12 @@ const STEP_NS: i128 = 1_000_000_000;
 /// PACKET_LOOPBACK of linux/if_packet.h.
 const LOOPED_BACK: u32 = 5;
 
-/// A receiving socket. The kernel stamps with the wall clock; the distance between both clocks, remembered from
-/// batch to batch, shows when somebody set it in between.
+/// A receiving socket. The kernel's timestamps use the wall clock, so its offset from the monotonic clock is tracked to
+/// detect steps.
 #[derive(Debug)]
 pub(super) struct Receiver {
     socket: Socket,
-    /// Wall clock less monotonic clock.
+    /// The wall clock minus the monotonic clock, at the last batch.
     distance_ns: i128,
 }
 
@@ -43,7 +42,8 @@ impl Receiver {
         Ok(count == batch::DATAGRAMS)
     }
 
-    /// Puts stamps on the monotonic clock: never in the future, and now when they cannot be trusted.
+    /// Returns a converter from kernel timestamps to monotonic time. Missing, future and unreliable timestamps become
+    /// the current time.
     pub fn clock(&mut self, wall_ns: u64, monotonic_ns: u64) -> impl Fn(Option<u64>) -> u64 + use<> {
         let now = distance(wall_ns, monotonic_ns);
         let stepped = (now - self.distance_ns).abs() > STEP_NS;
@@ -70,7 +70,7 @@ pub(super) fn note_arrival(socket: &Socket) -> io::Result<()> {
     switch_on(socket, libc::SO_TIMESTAMPNS)
 }
 
-/// For the kernel: what this machine broadcasts comes back to itself, marked as such, and is dropped before it wakes us.
+/// A BPF filter that drops this host's own looped-back broadcasts before they wake us.
 pub(super) fn from_others() -> [SockFilter; 4] {
     let word = |code: u32| u16::try_from(code).unwrap_or_default();
     let give = |len: u32| SockFilter::new(word(libc::BPF_RET | libc::BPF_K), 0, 0, len);
@@ -83,7 +83,7 @@ pub(super) fn from_others() -> [SockFilter; 4] {
     ]
 }
 
-/// Sets a yes-or-no option of the socket level that socket2 does not have.
+/// Enables a boolean `SOL_SOCKET` option that socket2 does not offer.
 pub(super) fn switch_on(socket: &Socket, option: libc::c_int) -> io::Result<()> {
     let yes: libc::c_int = 1;
     let size = size_of::<libc::c_int>() as libc::socklen_t;

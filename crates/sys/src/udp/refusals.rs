@@ -1,6 +1,5 @@
-//! What a machine says to whom it has nobody to give a datagram to: "port unreachable" (RFC 1122, 4.1.3.1), kept by the kernel
-//! beside the socket that sent it. And the port that is held open so that this is not said.
-//! Not here: what it means.
+//! Reads ICMP port unreachable errors (RFC 1122, 4.1.3.1) from a socket's error queue, and holds a port open to avoid
+//! causing them.
 
 use rustix::io::Errno;
 use rustix::net::RecvFlags;
@@ -9,11 +8,11 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 
-/// Words taken in one go; each is the answer to a datagram of ours.
+/// The maximum number of queued errors read per call.
 const BURST: usize = 64;
 
-/// Has them kept. False for an address of this machine: a datagram to it comes by the loopback and not by the device, so
-/// the kernel refuses what its own daemon sends there.
+/// Enables the error queue. Returns false for a local destination: such datagrams arrive over loopback, miss the socket
+/// that is bound to the device, and would always be refused.
 pub(super) fn ask_for(sender: &Socket, to: SocketAddr) -> io::Result<bool> {
     if is_own(to) {
         return Ok(false);
@@ -27,7 +26,7 @@ pub(super) fn ask_for(sender: &Socket, to: SocketAddr) -> io::Result<bool> {
     if done == 0 { Ok(true) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The kernel answers from the address itself when it is one of this machine.
+/// Whether the address is local, in which case the kernel picks it as its own source address.
 fn is_own(to: SocketAddr) -> bool {
     let any: SocketAddr =
         if to.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
@@ -35,13 +34,13 @@ fn is_own(to: SocketAddr) -> bool {
     from.is_ok_and(|from| from.ip() == to.ip())
 }
 
-/// Takes what is kept; was a refusal among it? That a machine cannot be reached is none.
+/// Drains the error queue, and returns whether it held a port unreachable. Host unreachable does not count.
 pub(super) fn take(sender: &Socket) -> bool {
     let mut refused = false;
     for _ in 0..BURST {
         let said = sender.take_error().ok().flatten();
         refused |= said.is_some_and(|e| e.raw_os_error() == Some(Errno::CONNREFUSED.raw_os_error()));
-        // The datagram itself comes back; with it goes the word, and the next one takes its place.
+        // Dequeue the failed datagram, which makes the next error the pending one.
         if rustix::net::recv(sender, &mut [0_u8; 1], RecvFlags::ERRQUEUE | RecvFlags::DONTWAIT).is_err() {
             break;
         }
@@ -49,26 +48,28 @@ pub(super) fn take(sender: &Socket) -> bool {
     refused
 }
 
-/// A port that is open, so that this machine refuses no datagram to it while nobody else reads there. Every socket that is
-/// bound to a device goes before it.
+/// Keeps a UDP port open, so that this host sends no port unreachable while nothing else listens. A socket bound to a
+/// device takes precedence.
 #[derive(Debug)]
-pub struct OpenPort(#[allow(dead_code, reason = "open as long as it lives")] Socket);
+pub struct OpenPort(#[allow(dead_code, reason = "held only to keep the port open")] Socket);
 
 impl OpenPort {
+    /// Binds the port on all addresses of one family.
+    ///
     /// # Errors
-    /// What the kernel said.
+    /// Fails if the port cannot be bound.
     pub fn hold(port: u16, ipv6: bool) -> io::Result<OpenPort> {
         let (domain, any): (Domain, SocketAddr) = match ipv6 {
             true => (Domain::IPV6, (Ipv6Addr::UNSPECIFIED, port).into()),
             false => (Domain::IPV4, (Ipv4Addr::UNSPECIFIED, port).into()),
         };
         let socket = Socket::new(domain, Type::DGRAM.nonblocking(), Some(Protocol::UDP))?;
-        // Not SO_REUSEPORT: of sockets that share a port by that the kernel takes the first it finds, and weighs nothing.
+        // Avoid SO_REUSEPORT, with which the kernel would not prefer the socket that is bound to the device.
         socket.set_reuse_address(true)?;
         if ipv6 {
             socket.set_only_v6(true)?;
         }
-        // Nobody reads here.
+        // This socket is never read, so use the smallest buffer.
         socket.set_recv_buffer_size(0)?;
         socket.bind(&any.into())?;
         Ok(OpenPort(socket))

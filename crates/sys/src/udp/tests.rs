@@ -1,4 +1,4 @@
-//! Tests of `udp`; what it promises, seen from outside.
+//! Tests of UDP links, in private network namespaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -8,7 +8,7 @@ use std::os::fd::AsRawFd;
 
 const PORT: u16 = 694;
 
-/// The next datagram. The descriptor is borrowed beside the link, so it is waited for by a copy.
+/// Waits for the next datagram. Polls a duplicate descriptor, because the link is borrowed mutably.
 fn next(link: &mut UdpLink) -> (Vec<u8>, Received) {
     let fd = link.as_fd().try_clone_to_owned().unwrap();
     wait_for(&fd, || waiting(link).into_iter().next())
@@ -21,7 +21,7 @@ fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, Received)> {
     all
 }
 
-/// Sends until it arrives: a neighbour must first be found, and IPv6 needs its moment after the cable.
+/// Resends until the datagram arrives, since neighbour resolution and IPv6 take a moment after the link comes up.
 fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> Received {
     let fd = at.as_fd().try_clone_to_owned().unwrap();
     let (bytes, got) = wait_for(&fd, || {
@@ -53,7 +53,7 @@ fn broadcast_reaches_the_peer_and_does_not_wake_us() {
         assert_eq!(got.from.ip(), IpAddr::from([10, 9, 0, 1]));
         assert_ne!(got.from.port(), PORT, "the sender has a port of its own");
         assert!(got.at_ns >= before - 1_000_000 && got.at_ns <= monotonic_ns());
-        // By now it would be back; what the other one says is the first that is heard here.
+        // Our own broadcast would have looped back by now, so the peer's reply must be the first datagram.
         heard(&theirs, &mut ours, b"answer");
         assert!(waiting(&mut theirs).is_empty());
     });
@@ -101,7 +101,7 @@ fn a_stepped_wall_clock_makes_the_moment_now() {
     let mut receiver = receive::Receiver::new(socket, 100 * second, 10 * second);
     let stamp = |s: u64| Some(s * second);
     assert_eq!(receiver.clock(104 * second, 14 * second)(stamp(103)), 13 * second);
-    // Set back by an hour, and forward: the datagram counts as fresh; the one after it is measured again.
+    // After a clock step in either direction the current time is used; later timestamps are trusted again.
     assert_eq!(receiver.clock(50 * second, 15 * second)(stamp(105)), 15 * second);
     assert_eq!(receiver.clock(51 * second, 16 * second)(stamp(50)), 15 * second);
     assert_eq!(receiver.clock(9000 * second, 17 * second)(stamp(51)), 17 * second);
@@ -212,7 +212,7 @@ fn errors_say_what_is_missing() {
         ip("addr add 10.8.0.1/20 dev bare");
         ip("link set bare up");
         assert_eq!(UdpLink::bcast("bare", PORT, &[]).unwrap().peer(), IpAddr::from([10, 8, 15, 255]));
-        // One that moves between the machines shows the way only where there is no other.
+        // A service address determines the broadcast address only if the interface has no other.
         let service = IpAddr::from([10, 8, 0, 1]);
         assert_eq!(UdpLink::bcast("bare", PORT, &[service]).unwrap().peer(), IpAddr::from([10, 8, 15, 255]));
         ip("addr add 10.7.0.1/24 dev bare");
@@ -230,7 +230,7 @@ fn a_machine_without_a_daemon_refuses_and_an_open_port_does_not() {
             std::thread::sleep(std::time::Duration::from_millis(5));
             ours.was_refused()
         };
-        // Nobody is there.
+        // Nothing listens on the peer's port yet.
         until(refuses);
         let mut theirs = there(&right, || UdpLink::ucast("right", SocketAddrV4::new([10, 9, 0, 1].into(), PORT), PORT));
         until(|| !refuses());
@@ -264,7 +264,7 @@ fn more_datagrams_than_a_batch_holds_come_whole_and_in_order() {
         let right = cable();
         let ours = UdpLink::bcast("left", PORT, &[]).unwrap();
         let mut theirs = there(&right, || UdpLink::bcast("right", PORT, &[]));
-        // The first is the longest that there is, and the short ones use its room again.
+        // The first datagram has the maximum size, and a short one later reuses its buffer.
         let sent: Vec<Vec<u8>> = (0..40).map(|n| vec![n; if n == 0 { 65_507 } else { usize::from(n) - 1 }]).collect();
         sent.iter().for_each(|bytes| assert!(ours.send(bytes).unwrap()));
         let (fd, mut came) = (theirs.as_fd().try_clone_to_owned().unwrap(), Vec::new());

@@ -1,4 +1,4 @@
-//! Tests of `wait`; what it promises, seen from outside.
+//! Tests of the clocks, the timer and `poll`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -9,7 +9,7 @@ const LONG: Option<Duration> = Some(crate::testing::LONG);
 fn clocks_go_forward() {
     let (a, b) = (monotonic_ns(), monotonic_ns());
     assert!(a > 0 && b >= a);
-    // 2020-01-01; a machine with an older clock runs no test of ours.
+    // Assume that the clock is set later than 2020-01-01.
     assert!(wall_ms() > 1_577_836_800_000);
 }
 
@@ -23,7 +23,7 @@ fn a_timer_fires_at_its_moment_and_not_before() {
     assert!(monotonic_ns() >= at);
     assert!(readable(&fds[0]) && !broken(&fds[0]));
     timer.arm(at + 3_600_000_000_000).unwrap();
-    assert_eq!(poll(&mut fds, Some(Duration::ZERO)).unwrap(), 0, "set anew, it has not fired");
+    assert_eq!(poll(&mut fds, Some(Duration::ZERO)).unwrap(), 0, "a rearmed timer must not be readable");
 }
 
 #[test]

@@ -1,6 +1,7 @@
-//! softdog, the watchdog that every machine has. Distributions keep it from being loaded at a boot, by a blacklist that
-//! /etc/modules-load.d heeds too (Ubuntu); `modprobe` with its name is heeded by none. Not here: drivers of mainboards, which the kernel
-//! loads itself.
+//! Loads the softdog module. The kernel loads hardware watchdog drivers by itself.
+//!
+//! Distributions blacklist softdog, and on Ubuntu that also affects /etc/modules-load.d. An explicit `modprobe` ignores
+//! the blacklist.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::process::{Command, Stdio};
 const DRIVER: &str = "softdog";
 const MODULES: &str = "/lib/modules";
 
-/// The kernel that runs has it as a module.
+/// Whether the running kernel has softdog as a module.
 pub fn can_be_loaded() -> bool {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     is_listed(&Path::new(MODULES).join(release))
@@ -22,7 +23,7 @@ fn is_listed(modules: &Path) -> bool {
         .any(|file| file.split('.').next() == Some(DRIVER))
 }
 
-/// Loads it, and waits for that. If the device is still missing afterwards, opening it reports why.
+/// Runs `modprobe softdog` and waits for it. Failures show up when the device is opened.
 pub fn load() {
     let mut command = Command::new("modprobe");
     let _ = command.arg(DRIVER).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();

@@ -1,5 +1,4 @@
-//! What can be known of a watchdog device without opening it, which would start it.
-//! Not here: using it.
+//! Inspects a watchdog device without opening it, since opening would start it.
 
 use super::{Flaw, MAGIC_CLOSE};
 use std::fs;
@@ -7,10 +6,10 @@ use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// `/dev/watchdog`: the same as the first of the numbered devices.
+/// The device number of `/dev/watchdog`, an alias of `/dev/watchdog0`.
 const FIRST: u64 = libc::makedev(10, 130);
 
-/// The worst that is known against a device; nothing when it is good, or when nobody can say.
+/// Returns the most serious problem with a device, or `None` if none can be found.
 pub fn look(device: &Path) -> Option<Flaw> {
     look_in(device, Path::new("/sys/class/watchdog"), Path::new("/proc"))
 }
@@ -27,7 +26,7 @@ pub(super) fn look_in(device: &Path, class: &Path, processes: &Path) -> Option<F
     if !facts.file_type().is_char_device() {
         return Some(Flaw::Other);
     }
-    // A driver outside the kernel's common frame has no directory there.
+    // A driver that does not use the kernel's watchdog framework has no sysfs directory.
     let (directory, number) = entries(class).find_map(|directory| {
         let number = number(&directory)?;
         let first = facts.rdev() == FIRST && directory.ends_with("watchdog0");
@@ -44,17 +43,17 @@ pub(super) fn look_in(device: &Path, class: &Path, processes: &Path) -> Option<F
     options.filter(|options| options & MAGIC_CLOSE == 0).map(|_| Flaw::NoMagicClose)
 }
 
-/// The number of a device as `dev` in its directory has it: `247:0`.
+/// Reads the device number from the sysfs file `dev`, such as `247:0`.
 fn number(directory: &Path) -> Option<u64> {
     let text = fs::read_to_string(directory.join("dev")).ok()?;
     let (major, minor) = text.trim().split_once(':')?;
     Some(rustix::fs::makedev(major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Another process that has it open. Only root can see that of all processes.
+/// Finds another process that has the device open. Only root can see all processes.
 fn holder(processes: &Path, numbers: &[u64]) -> Option<Flaw> {
     let holds = |process: &PathBuf| {
-        // Only of a device: a file of a dead file server would keep us waiting.
+        // Stat only files in /dev: a file on a dead network mount would block.
         let device = |fd: &PathBuf| fs::read_link(fd).is_ok_and(|to| to.starts_with("/dev"));
         let is_it =
             |fd: PathBuf| fd.metadata().is_ok_and(|m| m.file_type().is_char_device() && numbers.contains(&m.rdev()));

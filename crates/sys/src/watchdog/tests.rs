@@ -1,5 +1,5 @@
-//! Tests of `watchdog` without one: a named pipe for the device, made-up directories for /sys and /proc. No test opens
-//! a real device: that would start it.
+//! Watchdog tests with a named pipe and fake /sys and /proc directories. No test opens a real device, since that would
+//! start it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use super::look::look_in;
@@ -45,7 +45,7 @@ fn what_is_no_watchdog_is_left_alone() {
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "precious");
 }
 
-/// As linux/watchdog.h has them on this family of machines.
+/// Checks the ioctl numbers against linux/watchdog.h for these architectures.
 #[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
 #[test]
 fn the_numbers_are_those_of_the_kernel() {
@@ -58,10 +58,10 @@ fn each_flaw_is_seen_without_opening_the_device() {
     let (class, processes) = (dir.path().join("class"), dir.path().join("proc"));
     let one = class.join("watchdog0");
     create_dir_all(&one).unwrap();
-    // Stands for the device: only its number is looked at.
+    // Any character device will do, since only its number is used.
     let device = Path::new("/dev/null");
     let seen = || look_in(device, &class, &processes);
-    assert_eq!(seen(), None, "not known to the kernel's frame");
+    assert_eq!(seen(), None, "the device has no sysfs entry");
 
     write(one.join("dev"), "1:3\n").unwrap();
     write(one.join("nowayout"), "0\n").unwrap();
@@ -78,7 +78,7 @@ fn each_flaw_is_seen_without_opening_the_device() {
         symlink(device, processes.join(pid).join("fd/7")).unwrap();
     };
     process("40", "systoled");
-    assert_eq!(seen(), Some(Flaw::NoWayOut), "our own use is none against it");
+    assert_eq!(seen(), Some(Flaw::NoWayOut), "use by systoled is not a conflict");
     process("41", "wd_keepalive");
     assert_eq!(seen(), Some(Flaw::Busy("wd_keepalive (process 41)".into())));
     std::fs::remove_dir_all(processes.join("41")).unwrap();

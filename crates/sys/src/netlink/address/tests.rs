@@ -1,4 +1,4 @@
-//! Tests of `address`, on messages as a kernel wrote them.
+//! Tests of address decoding, with messages captured from a kernel.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -70,12 +70,12 @@ fn an_ipv6_service_address_is_no_source_of_what_leaves_this_machine() {
             socket.local_addr().unwrap().ip().to_string()
         };
         let service = |ip: &str| Address { ip: ip.parse().unwrap(), prefix: 64, label: None, broadcast: None, index };
-        // Of two that fit equally the kernel takes the one that came last.
+        // Among equally suitable source addresses, the kernel would pick the newest.
         for (ip, lifetime_s) in [("fd09::50", None), ("fd09::51", Some(60))] {
             assert_eq!(netlink.add_addresses(&[service(ip)], lifetime_s).remove(0).unwrap(), Added::New);
             assert_eq!(source(), "fd09::1");
         }
-        // One that somebody else has set becomes so with its next lifetime.
+        // An address added by another program stops being a source once we refresh it.
         ip("addr add fd09::52/64 dev left nodad valid_lft 60 preferred_lft 60");
         assert_eq!(source(), "fd09::52");
         netlink.refresh_addresses(&[service("fd09::52")], 60).remove(0).unwrap();
