@@ -65,7 +65,7 @@ impl Program {
         self.output_until(|_| false)
     }
 
-    /// Returns the output up to a line, at which the program is killed.
+    /// Returns the output up to the first line that matches `is_last`, then kills the program.
     pub fn output_until(self, is_last: impl Fn(&str) -> bool) -> Result<String> {
         let mut lines = Vec::new();
         self.run(|line| {
@@ -88,7 +88,7 @@ impl Program {
         let (reader, writer) = std::io::pipe().context("run", &name)?;
         command.stdout(writer.try_clone().context("run", &name)?).stderr(writer);
         let mut child = as_root(|| command.spawn().context("run", &name))?;
-        // The command holds the writing ends of the pipe.
+        // Close our write ends of the pipe, which the command holds, so that the reader sees end of file.
         drop(command);
         let (sender, lines) = mpsc::sync_channel(64);
         let forward =

@@ -1,4 +1,4 @@
-//! File operations that survive a power cut, and can be repeated after an interruption.
+//! File operations that survive a power failure and can be repeated after an interruption.
 
 use crate::command::Program;
 use crate::error::{IoContext, Result, SystemError};
@@ -8,7 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The limit for copying a directory between file systems.
+/// The timeout for copying a directory between file systems.
 const COPY_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 pub fn name(path: &Path) -> String {

@@ -5,7 +5,7 @@
 pub enum Relation {
     /// The primary's log continues the local one, byte for byte.
     Prefix,
-    /// By the recorded history the primary has everything, but it has deleted the log that would prove it.
+    /// According to the timeline history the primary has everything, but it has deleted the log that would prove it.
     OutOfReach,
     /// The local log has a tail that the primary lacks.
     Diverged { rewindable: bool },
@@ -13,16 +13,16 @@ pub enum Relation {
     Unrelated,
 }
 
-/// Reasons to believe that clients were told of commits that only this node has.
+/// Reasons to believe that this node has acknowledged commits that the primary lacks.
 ///
-/// Without one, a diverged tail is the work of a primary whose commits were still waiting for the replica.
+/// Without such a reason, a diverged tail holds only commits that were still waiting for the replica.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Evidence {
     /// The peer was promoted by an override.
     pub overridden: bool,
     /// This node was the replica, and has acknowledged everything that it received.
     pub was_replica: bool,
-    /// The tail has commits that cannot all have been waiting.
+    /// The tail has more commits than could have been waiting for the replica.
     pub unwaited_commits: bool,
 }
 

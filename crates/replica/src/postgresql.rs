@@ -1,7 +1,7 @@
 //! The driver for Debian's PostgreSQL clusters, version 13 and newer, with synchronous streaming replication.
 //!
-//! The files on disk describe a standby that follows nobody. Everything else is in one file below `/run` (role.rs), so no boot,
-//! rewind or backup carries a role along.
+//! The persistent configuration describes a standby without an upstream. The actual role is in one file below `/run`
+//! (role.rs), so it never survives a reboot or travels with a rewind or backup.
 
 mod access;
 mod archive;
@@ -48,7 +48,7 @@ pub fn run(name: Option<&str>, verb: &str) -> ExitCode {
         (Ok(cluster), primary::CHECKPOINT_JOB) => protocol::finish(primary::checkpoint(&cluster)),
         (Ok(cluster), archive::JOB) => protocol::finish(archive::drain(&cluster)),
         (Ok(cluster), _) => protocol::dispatch(&cluster, verb),
-        // A cluster that is not set up is not ours to stop.
+        // Leave a cluster alone if it has not been set up for Systole.
         (Err(error), "stop") if error.is_unmanaged() => ExitCode::SUCCESS,
         (Err(error), "status") => protocol::status(if error.is_unmanaged() { Ok(false) } else { Err(error) }),
         (Err(error), "check") => {

@@ -42,7 +42,7 @@ pub struct Request {
     /// Addresses that may be the peer's. This node's own are among them.
     pub peer_hosts: Vec<String>,
     pub is_home: bool,
-    /// The same on both nodes.
+    /// The replication secret, which is the same on both nodes.
     pub secret: String,
     /// The last `fit` said in sync, so this one may wait for a change.
     pub was_in_sync: bool,
@@ -186,7 +186,7 @@ pub fn status(is_primary: Result<bool, impl Display>) -> ExitCode {
     let (answer, code) = match is_primary {
         Ok(true) => ("running".to_owned(), 0),
         Ok(false) => ("stopped".to_owned(), EXIT_STOPPED),
-        // By Heartbeat's rule this word means success anywhere in the output, also in an error that quotes the server.
+        // Heartbeat treats "running" anywhere in the output as success, even in an error that quotes the server.
         Err(error) => (error.to_string().replace("running", "up"), EXIT_UNKNOWN),
     };
     print(answer);
@@ -207,7 +207,7 @@ pub fn print(text: impl Display) {
     let _ = writeln!(std::io::stdout(), "{}", one_line(text));
 }
 
-/// Keeps a name that a database user chose from forging a line of the protocol.
+/// Replaces control characters, so that a name chosen by a database user cannot forge a protocol line.
 fn one_line(text: impl Display) -> String {
     text.to_string().replace(char::is_control, " ")
 }

@@ -1,4 +1,5 @@
-//! A data directory, with the durable marks and the old copies that lie beside it, where no backup carries them to the peer.
+//! A data directory, with its state markers and old copies. These are kept next to it, so that no backup carries them
+//! to the peer.
 
 use crate::command::Program;
 use crate::error::Result;
@@ -6,7 +7,7 @@ use crate::files;
 use crate::plan::OldData;
 use std::path::{Path, PathBuf};
 
-/// Marks, from inside, a directory that may have commits which the primary lacks.
+/// A marker file inside a directory that may have commits which the primary lacks.
 const PRESERVED: &str = "systole.preserved";
 
 #[derive(Debug, Clone, Copy)]

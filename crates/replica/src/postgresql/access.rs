@@ -152,7 +152,7 @@ pub fn admits_peer(rules: &[Rule], peer: Option<IpAddr>) -> bool {
     ["replication", "postgres"].iter().all(|database| {
         let verdict = rules.iter().filter(|rule| rule.applies_to(database, "systole")).find_map(|rule| {
             let admits = matches!(&*rule.method, "scram-sha-256" | "md5" | "password" | "trust");
-            // A refusal of one kind of transport leaves libpq the other.
+            // If a rule rejects only TLS or only plain connections, libpq can still use the other kind.
             let decides = if admits {
                 rule.covers(peer) != Some(false)
             } else {

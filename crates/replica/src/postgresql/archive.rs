@@ -91,7 +91,8 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
     let mut failure = None;
     for file in files::list(&spool).iter().filter(|file| file.extension().is_none_or(|kind| kind == "history")) {
         let script = format!("{environment}cd \"$PGDATA\" || exit\n{}\n", expand(&template, file));
-        // The variables may be secret, so they are no arguments, and the database controls them, so root does not get them.
+        // The variables may be secret, so keep them out of the arguments. The database controls them, so keep them out
+        // of root's environment.
         files::write(&spool.join(SCRIPT), script, 0o600)?;
         match Program::unprivileged("sh").arg(spool.join(SCRIPT)).timeout(COMMAND_TIMEOUT).output() {
             Ok(_) => files::remove(file)?,
@@ -103,7 +104,7 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
         return report(failure);
     }
     files::remove(&spool.join(ERROR))?;
-    // This fails if a rejoin has added a file meanwhile, which the next job takes.
+    // This fails if a rejoin has added a file meanwhile. The next job archives it.
     let _ = std::fs::remove_dir(&spool);
     Ok(())
 }

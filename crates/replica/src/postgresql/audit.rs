@@ -1,4 +1,5 @@
-//! Asks a running server for everything that could lose a commit, or spoil the next failover, while replication looks healthy.
+//! Checks a running server for anything that could lose a commit or break the next failover although replication looks
+//! healthy.
 
 use super::cluster::Cluster;
 use super::conf::{Configuration, is_on};
@@ -19,13 +20,13 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
-/// A promotion writes a new WAL segment, and commits need more.
+/// The free space required: a promotion writes a new WAL segment, and commits need more.
 const MIN_FREE_SEGMENTS: u64 = 4;
 const MIN_FREE_RUNTIME: u64 = 64 << 10;
-/// The runtime file whose age says when this node last checked the peer and found nothing.
+/// The runtime file whose modification time records the last peer check that found no problem.
 const COMPARED: &str = "compared";
 const COMPARE_INTERVAL: Duration = Duration::from_secs(30);
-/// Allows for one lost packet.
+/// The connection timeout, which allows for one lost packet.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 #[derive(Debug, Deserialize)]
@@ -149,7 +150,7 @@ fn unapplied(session: &Session, configuration: &Configuration, control: &Control
             findings.push(Finding::InvalidLine { place: line.place, error: line.error });
         }
     }
-    // A primary that was promoted from a closed standby has hot_standby off, which means nothing to it.
+    // Ignore hot_standby: it is off after a promotion from a closed standby, and has no effect on a primary.
     for name in pending.into_iter().filter(|name| name != "hot_standby") {
         let limit = lowered.iter().find(|limit| **limit == name);
         findings.push(limit.map_or(Finding::PendingRestart(name), |limit| Finding::LimitLowered(limit)));
@@ -170,7 +171,7 @@ fn machine(cluster: &Cluster, control: &Control) -> Vec<Finding> {
     directories.extend(files::list(cluster.data.join("pg_tblspc")));
     let needed = MIN_FREE_SEGMENTS * control.wal.segment_size;
     let full = directories.into_iter().find(|path| files::free_bytes(path).is_ok_and(|free| free < needed));
-    // PostgreSQL cannot start without a lock file there.
+    // PostgreSQL cannot start unless it can create a lock file in /run.
     let runtime = files::parent(&cluster.role_file()).to_owned();
     let full = full.or(files::free_bytes(&runtime).is_ok_and(|free| free < MIN_FREE_RUNTIME).then_some(runtime));
     let is_outdated = Postmaster::find(cluster).is_some_and(|postmaster| postmaster.runs_deleted_program());
@@ -181,7 +182,7 @@ fn machine(cluster: &Cluster, control: &Control) -> Vec<Finding> {
 }
 
 fn postpone_comparison(cluster: &Cluster) {
-    // Without the stamp the nodes are only compared more often.
+    // Ignore errors: without the timestamp the nodes are merely compared more often.
     let _ = cluster.stamp(COMPARED);
 }
 
@@ -190,7 +191,7 @@ pub fn forget_peer(cluster: &Cluster) -> Result<()> {
     Ok(as_root(|| files::remove(&cluster.runtime_file(COMPARED)))?)
 }
 
-/// Tries the direction of the network that replication does not use until the roles change.
+/// Tests the connection from the primary to the replica, which is needed only after a failover.
 fn try_replica_port(cluster: &Cluster, host: IpAddr) -> Result<Option<Finding>> {
     if files::is_newer_than(&cluster.runtime_file(COMPARED), COMPARE_INTERVAL) {
         return Ok(None);

@@ -17,7 +17,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The first checkpoint and the last fsync print nothing. TCP keepalives notice a dead peer much sooner.
+/// The timeout without output. It is long because the first checkpoint and the final fsync print nothing; TCP
+/// keepalives detect a dead peer much sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The directory inside each tablespace that receives the backup.
 const STAGING: &str = "systole.new";
@@ -71,7 +72,7 @@ impl<'a> Backup<'a> {
             Err(Error::NoRoom { needed, free, .. })
                 if backup.fate == OldData::Discard && backup.frees(needed.0 - free.0) =>
             {
-                // Stale data are better than none, so they go only if the peer can deliver new ones.
+                // Stale data are better than none, so delete them only if the peer can provide a backup.
                 let replication = format!("{} replication=true", peer.conninfo);
                 cluster.program("psql").args(["-Xw", "-d", &replication, "-c", "IDENTIFY_SYSTEM"]).output()?;
                 backup.retire_old_data()?;
@@ -152,7 +153,8 @@ impl<'a> Backup<'a> {
         Ok(self.cluster.data.retire(self.fate, || self.gather_linked_parts())?)
     }
 
-    /// Empties the directories that the old data link to. Data that are kept take those parts along, and so stay usable.
+    /// Empties the tablespace and WAL directories of the old data. If the data are kept, those parts move with them so
+    /// that they stay usable.
     fn gather_linked_parts(&self) -> crate::error::Result<()> {
         let data = &self.cluster.data;
         let wal = data.join("pg_wal");
@@ -206,7 +208,7 @@ impl<'a> Backup<'a> {
 
 impl Drop for Backup<'_> {
     fn drop(&mut self) {
-        // The next backup begins by trying this again.
+        // Ignore errors: the next backup repeats this cleanup first.
         let _ = self.remove_staging();
     }
 }

@@ -29,8 +29,9 @@ fn runtime_file(etc: &Path, extension: &str) -> PathBuf {
     format!("/run/postgresql-replica-{}.{extension}", label(etc, '-')).into()
 }
 
-/// Checks the content of the settings, because `pg_upgradecluster` copies them to another cluster. A cluster that has a role stays
-/// ours when its settings are deleted, so that it can still be stopped.
+/// Returns whether Systole manages the cluster. The content of the settings file is checked, because
+/// `pg_upgradecluster` copies it to other clusters. A cluster with a role counts even without that file, so that it can
+/// still be stopped.
 fn is_set_up(etc: &Path) -> bool {
     let role = runtime_file(etc, "conf");
     role.exists() || files::read_text(etc.join(SETTINGS)).is_ok_and(|text| text.contains(&*role.to_string_lossy()))
@@ -140,7 +141,7 @@ impl Cluster {
         Ok(as_root(|| files::write(&self.runtime_file(extension), "", 0o644))?)
     }
 
-    /// Keeps a command on the terminal and a verb of the daemon from changing the data at the same time.
+    /// Takes the lock that keeps an operator's command and the daemon from changing the data at the same time.
     pub fn lock(&self) -> Result<File> {
         Ok(as_root(|| files::lock(&self.runtime_file("lock")))?)
     }

@@ -20,7 +20,7 @@ pub struct Comparison {
     pub history: History,
 }
 
-/// Hashes the segment that ends a log at `end`, up to there, once for each timeline that has such a file. The newest is last.
+/// Hashes the WAL segment that contains `end`, up to there, once for each timeline that has it, oldest first.
 pub fn digests(session: &Session, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
     let (suffix, length) = (wal.segment_suffix(end.previous()), end.previous().0 % wal.segment_size + 1);
     session.value(&format!(
@@ -36,7 +36,8 @@ impl Comparison {
             return Ok(Comparison { relation: Relation::Unrelated, common: Lsn(0), end, history });
         }
         let mut common = history.common_end(&peer.history()?);
-        // Two nodes that were promoted apart give one number to different timelines. Neither streaming nor pg_rewind would notice.
+        // Nodes that were promoted independently can use the same number for different timelines. Neither streaming nor
+        // pg_rewind would notice.
         let ours = digests(local, &control.wal, common)?.pop();
         let theirs = digests(&peer.session, &control.wal, common)?;
         let relation = match ours.filter(|_| !theirs.is_empty()).map(|ours| theirs.contains(&ours)) {
@@ -52,7 +53,8 @@ impl Comparison {
         Ok(Comparison { relation, common, end, history })
     }
 
-    /// Returns whether the local tail has commits that did not wait for the replica. A session can have only one that waits.
+    /// Returns whether the local tail has commits that did not wait for the replica. Each session can have at most one
+    /// waiting commit.
     pub fn has_unwaited_commits(&self, cluster: &Cluster, local: &Session, wal: &Wal) -> Result<bool> {
         if !matches!(self.relation, Relation::Diverged { .. }) {
             return Ok(false);
@@ -72,7 +74,7 @@ impl Comparison {
             let range = [format!("--timeline={timeline}"), format!("--start={start}"), format!("--end={end}")];
             let dump = cluster.program("pg_waldump").arg("--path").arg(&wal.directory).args(range);
             match dump.each_line(|record| commits += u64::from(record.contains("desc: COMMIT"))) {
-                // The end of a log that a crash has cut off is an error to pg_waldump.
+                // pg_waldump reports an error at the end of a log that a crash truncated, which is expected here.
                 Ok(()) | Err(SystemError::Failed { .. }) => start = *end,
                 Err(error) => return Err(error.into()),
             }

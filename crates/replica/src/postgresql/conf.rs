@@ -46,7 +46,7 @@ pub struct Entry {
 pub struct Configuration {
     pub entries: Vec<Entry>,
     pub disabled: Vec<Place>,
-    /// A file that is read as if it had been written.
+    /// A planned file, which is read from memory as if it were already on disk.
     planned: Option<(PathBuf, String)>,
     /// The chain of files being read, to break a cycle of includes.
     open: Vec<PathBuf>,

@@ -17,14 +17,17 @@ pub enum Error {
     NoCluster(PathBuf),
     #[error("this node has several PostgreSQL clusters ({}). Name one in haresources: postgresql-replica::VERSION/CLUSTER", .names.join(", "))]
     SeveralClusters { names: Vec<String>, set_up: bool },
-    #[error("PostgreSQL {0} is not set up as a copy. Run `systole replica setup`, first on the node with the data.")]
+    #[error(
+        "PostgreSQL {0} is not set up for replication. Run `systole replica setup`, first on the node with the \
+         data."
+    )]
     NotSetUp(String),
-    #[error("{0} names no absolute data_directory. Only Debian's layout is supported.")]
+    #[error("{0} does not set data_directory to an absolute path. Only Debian's layout is supported.")]
     NoDataDirectory(PathBuf),
-    #[error("{0} belongs to root. Give it to the user postgres.")]
+    #[error("{0} is owned by root. Change its owner to postgres.")]
     NoOwner(PathBuf),
 
-    #[error("PostgreSQL does not run")]
+    #[error("PostgreSQL is down")]
     NotRunning,
     #[error("PostgreSQL is starting or shutting down")]
     NotReady,
@@ -32,7 +35,7 @@ pub enum Error {
     Silent(Duration),
     #[error("new connections wait for a lock on a system catalog")]
     LoginBlocked,
-    #[error("its socket {0} is gone, and only a restart brings it back")]
+    #[error("PostgreSQL's socket {0} is gone. Restart PostgreSQL to recreate it.")]
     NoSocket(PathBuf),
     #[error("{message}")]
     Server { code: tokio_postgres::error::SqlState, message: String },
@@ -61,7 +64,7 @@ pub enum Error {
     IsPrimary,
     #[error("this replica is incomplete. It has to rejoin the primary first.")]
     Incomplete,
-    #[error("the data here were incomplete. They are copied from the peer as soon as that is the primary.")]
+    #[error("the data on this node are incomplete. They will be copied from the peer once it is the primary.")]
     NothingToPromote,
     #[error(
         "replay ends at {replayed}, but WAL was received up to {received}: promotion would lose commits. Bring the peer back, or restart PostgreSQL here to accept the loss."
@@ -99,7 +102,8 @@ pub enum Error {
     #[error("{0} belongs to another cluster, and the primary has a tablespace there. Move it away.")]
     TablespaceOccupied(PathBuf),
     #[error(
-        "a base backup needs {needed} in {path}, which has {free} free. Make room, or save what you need of the old data and remove them."
+        "a base backup needs {needed} in {path}, which has {free} free. Free some space, or back up and remove \
+         the old data."
     )]
     NoRoom { path: PathBuf, needed: Bytes, free: Bytes },
 
@@ -107,7 +111,10 @@ pub enum Error {
     NoSecret,
     #[error("Nothing was changed. Fix the problems above, then run `systole replica setup` again.")]
     Preflight,
-    #[error("{0}. Run `systole replica setup` there first, with the same authkeys and port, and open that TCP port.")]
+    #[error(
+        "{0}. Run `systole replica setup` on the peer first, with the same authkeys and port, and open that TCP \
+         port."
+    )]
     HomeFirst(Box<Error>),
     #[error("{0}. The setup was undone.")]
     Undone(Box<Error>),
@@ -116,7 +123,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns whether a live server has kept us out.
+    /// Returns whether the server is up but did not accept our connection.
     pub fn is_refusal(&self) -> bool {
         matches!(self, Error::Server { .. } | Error::Connection(_) | Error::LoginBlocked | Error::NoSocket(_))
     }

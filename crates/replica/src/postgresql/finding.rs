@@ -18,15 +18,15 @@ pub enum Finding {
     ReplayLag(protocol::Bytes),
     #[error("{name} is {local} on the replica and {primary} on the primary. Raise it and restart the replica.")]
     LimitTooLow { name: &'static str, local: u64, primary: u64 },
-    #[error("the disk of {0} is almost full. Make room.")]
+    #[error("the disk of {0} is almost full. Free some space.")]
     DiskFull(PathBuf),
-    #[error("pg_hba.conf does not let the peer in as systole. Run `systole replica setup` on this node.")]
+    #[error("pg_hba.conf does not allow the peer to log in as systole. Run `systole replica setup` on this node.")]
     PeerLockedOut,
     #[error("listen_addresses does not cover the service address. Set it to '*' and restart PostgreSQL.")]
     NotListening,
     #[error("the extension {extension} of database {database} lacks {library}. Install its package on the replica.")]
     MissingExtension { extension: String, database: String, library: String },
-    #[error("database {database} does not open: {cause}. Install the primary's locales and restart the replica.")]
+    #[error("cannot open database {database}: {cause}. Install the primary's locales and restart the replica.")]
     DatabaseUnusable { database: String, cause: String },
 
     #[error(
@@ -39,7 +39,7 @@ pub enum Finding {
     SeveralReplicas,
     #[error("{name} = {value} can lose committed rows. Set it to on ({origin}).")]
     NotDurable { name: String, value: String, origin: String },
-    #[error("{0} lets PostgreSQL pass over damaged data. Set it to off.")]
+    #[error("{0} makes PostgreSQL ignore corrupt data. Set it to off.")]
     HidesDamage(String),
     #[error("{name} conflicts with the replication. Remove it from {place}.")]
     Conflict { name: String, place: Place },
@@ -47,7 +47,10 @@ pub enum Finding {
     InvalidLine { place: Place, error: String },
     #[error("replication needs {0}. Change that setting.")]
     Requires(&'static str),
-    #[error("{0} is not read. Put include_dir = 'conf.d' into postgresql.conf, and run `systole replica setup`.")]
+    #[error(
+        "PostgreSQL does not read {0}. Add include_dir = 'conf.d' to postgresql.conf, and run `systole replica \
+         setup`."
+    )]
     NotIncluded(PathBuf),
     #[error("the role systole is missing, expires or lacks privileges. Run `systole replica setup` on the primary.")]
     RoleBroken,
@@ -63,7 +66,10 @@ pub enum Finding {
     ExtraRejection(usize),
     #[error("{name} is {local} on the replica and {primary} on the primary. Make them equal.")]
     Differs { name: &'static str, local: String, primary: String },
-    #[error("only the primary preloads {0}. Add it to shared_preload_libraries on the replica, and restart that.")]
+    #[error(
+        "only the primary preloads {0}. Add it to shared_preload_libraries on the replica, and restart the \
+         replica."
+    )]
     NotPreloaded(String),
     #[error("the replica cannot be compared with the primary: {0}. See PostgreSQL's log on both nodes.")]
     NotCompared(String),
@@ -103,21 +109,25 @@ pub enum Finding {
     #[error("all connection slots are taken. Shrink the clients' pools, or raise max_connections.")]
     ConnectionsFull,
 
-    #[error("PostgreSQL {0} is not set up as a copy. Run `systole replica setup`, first on the node with the data.")]
+    #[error(
+        "PostgreSQL {0} is not set up for replication. Run `systole replica setup`, first on the node with the \
+         data."
+    )]
     NotSetUp(String),
     #[error("PostgreSQL {0} is too old. Upgrade to version 13 or newer.")]
     TooOld(u32),
     #[error("{0} is missing. Install PostgreSQL's server and client packages.")]
     MissingProgram(PathBuf),
     #[error(
-        "{0} is a mount point or a link, but new copies are made beside it. Move the data into a subdirectory and set data_directory."
+        "{0} is a mount point or a link, so a base backup cannot replace it. Move the data into a subdirectory \
+         and set data_directory."
     )]
     NotPlainDirectory(PathBuf),
     #[error("the user postgres cannot write to {0}. Change its owner.")]
     NotWritable(PathBuf),
     #[error("{0} is inside the data directory, which a base backup replaces. Move it out.")]
     InsideData(PathBuf),
-    #[error("{0} disables this cluster. Write `auto` there.")]
+    #[error("{0} disables this cluster. Set it to `auto`.")]
     ClusterDisabled(PathBuf),
     #[error("the configuration is invalid: {0}")]
     InvalidConfiguration(String),

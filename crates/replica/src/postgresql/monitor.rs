@@ -19,7 +19,7 @@ use tokio_postgres::error::SqlState;
 /// How long `fit` waits for a change while the pair is in sync.
 const WATCH: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
-/// The interval when each query costs a process.
+/// The polling interval when each query has to start a process.
 const SLOW_POLL: Duration = Duration::from_millis(500);
 
 pub fn is_primary(cluster: &Cluster) -> Result<bool> {
@@ -35,7 +35,7 @@ pub fn is_primary(cluster: &Cluster) -> Result<bool> {
     match process::phase(cluster) {
         Some(Phase::Starting | Phase::ClosedStandby) if cluster.standby_signal().exists() => Ok(false),
         Some(Phase::Ready) if is_recovering(&error) => Err(error),
-        // A server that refuses us is alive, and serves the clients that it has.
+        // A server that refuses our connection is still alive and serving its existing clients.
         Some(Phase::Ready) => primary::is_in_production(cluster),
         _ if wait::within(Duration::from_secs(1), || process::all(cluster).is_empty()) => Ok(false),
         None => Err(Error::Orphans),
@@ -43,7 +43,7 @@ pub fn is_primary(cluster: &Cluster) -> Result<bool> {
     }
 }
 
-/// After the crash of a backend the PID file still says ready.
+/// Detects crash recovery after a backend has died, during which the PID file still says ready.
 fn is_recovering(error: &Error) -> bool {
     matches!(error, Error::Server { code: SqlState::CANNOT_CONNECT_NOW, .. })
 }
@@ -101,7 +101,7 @@ fn without_session(cluster: &Cluster, error: Error, report: &mut Report<Finding>
                 Error::LoginBlocked => Finding::LoginBlocked,
                 error => Finding::CannotQuery(error.to_string()),
             });
-            // A broken primary is when the replica is needed most, so it is not made stale without cause.
+            // Do not report the replica as stale without evidence: it is needed most when the primary is broken.
             let is_in_sync = primary::has_stayed_synchronous(cluster) && process::streams_only_to_peer(cluster);
             Ok(if is_in_sync { SyncState::InSync } else { SyncState::Disconnected })
         }
@@ -143,7 +143,7 @@ fn findings(cluster: &Cluster, request: &Request, session: &Session, observation
         Ok(audited) => findings.extend(audited),
         Err(error) => findings.push(Finding::CannotQuery(error.to_string())),
     }
-    // The pause is a consequence, and resuming would end the server.
+    // The paused replay is only a symptom, and resuming it would shut the server down.
     if findings.iter().any(|finding| matches!(finding, Finding::LimitTooLow { .. })) {
         findings.retain(|finding| *finding != Finding::ReplayPaused);
     }

@@ -75,7 +75,7 @@ pub enum ReplayWait {
     /// No source has more WAL.
     Exhausted,
     Delayed,
-    /// A query uses something that the WAL changes.
+    /// Replay is blocked by a conflicting query.
     Conflict,
 }
 
@@ -98,7 +98,8 @@ impl Observation {
         }
     }
 
-    /// `standalone`: the driver itself has switched synchronous replication off, and could switch it on again.
+    /// Evaluates the primary's state. `standalone` means that the driver itself has switched synchronous replication
+    /// off, and could switch it on again.
     pub fn assess(&self, standalone: bool) -> Assessment {
         match self {
             Observation::Primary(primary) => match primary.broken_guarantee(standalone) {

@@ -29,7 +29,7 @@ struct Greeting {
     version: u32,
 }
 
-/// Both nodes use the same port, as their clients do.
+/// Returns the peer's port, which must equal the local one because clients use the same port on both nodes.
 pub fn port(cluster: &Cluster) -> u16 {
     let configured = || cluster.configuration().get("port")?.parse().ok();
     let running = Postmaster::find(cluster).filter(|_| cluster.is_set_up()).map(|postmaster| postmaster.port);
@@ -54,7 +54,7 @@ pub fn connect(cluster: &Cluster, host: &str) -> Result<Session> {
     config.host(host).port(port(cluster)).user("systole").password(access::password(cluster)?);
     config.dbname("postgres").application_name("systole-replica").options(session::options(version));
     match Session::connect(&config, PROMPT) {
-        // The peer may insist on TLS, or have only a WAL sender's slot free.
+        // The peer may require TLS, or have no free connection slot except for a WAL sender.
         Err(
             error @ Error::Server {
                 code: SqlState::INVALID_AUTHORIZATION_SPECIFICATION | SqlState::TOO_MANY_CONNECTIONS,
@@ -69,7 +69,8 @@ pub fn connect(cluster: &Cluster, host: &str) -> Result<Session> {
     }
 }
 
-/// The kernel routes to one of its own addresses from that address. Connecting a UDP socket sends nothing.
+/// Returns whether the address is local, in which case the kernel picks it as its own source. Connecting a UDP socket
+/// sends nothing.
 fn is_local(address: &SocketAddr) -> bool {
     let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" });
     let source = socket.and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
@@ -91,7 +92,7 @@ impl Peer {
                 Err(error) => failures.push((host.clone(), error)),
             }
         }
-        // An answer of the server explains more than a link that is down.
+        // Prefer an error from the server to a network error, since it explains more.
         let best = failures.into_iter().min_by_key(|(_, error)| !matches!(error, Error::Server { .. }));
         let peer = request.peer.clone();
         Err(match best {

@@ -24,7 +24,7 @@ pub fn files(cluster: &Cluster, keeps_data: bool) -> Vec<Finding> {
     roots.extend(keeps_data.then(|| cluster.auto_file()));
     let planned = Configuration::read(&roots, Some((cluster.settings_file(), settings::template(cluster))));
     findings.extend(settings::review(cluster, &planned));
-    // Ours would silently replace the guarantee that the user has from another standby.
+    // Our setting would silently replace the user's synchronous replication to another standby.
     let earlier = planned.entries.iter().take_while(|entry| entry.place.file != cluster.settings_file());
     if let Some(entry) =
         earlier.filter(|entry| entry.name == STANDBY_NAMES).last().filter(|entry| !entry.value.is_empty())

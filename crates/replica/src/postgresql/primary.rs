@@ -18,7 +18,8 @@ use rustix::process::Signal;
 use std::time::Duration;
 
 pub const CHECKPOINT_JOB: &str = "checkpoint";
-/// A clean shutdown saves a rewind. But it waits for a checkpoint, the archive and a replica that may be gone, and clients wait too.
+/// The time allowed for a clean shutdown, which avoids a rewind. It is short because clients wait while the server
+/// waits for a checkpoint, the archive and a replica that may be gone.
 const STOP_GRACE: Duration = Duration::from_millis(400);
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,7 +44,7 @@ pub fn start(cluster: &Cluster) -> Result<()> {
     } else if (!is_ready || server::is_open_for_comparison(cluster))
         && !control.lowered_limits(&cluster.configuration()).is_empty()
     {
-        // Only an open standby can tell where its WAL ends.
+        // Only a standby that accepts queries can report where its WAL ends.
         if let Ok((_, replica)) = replay::finish(cluster) {
             watermark::verify(cluster, &control.wal, replica.replayed)?;
         }
@@ -67,7 +68,8 @@ fn promote_hot(cluster: &Cluster, control: &Control) -> Result<()> {
     let (session, replica) = replay::finish(cluster)?;
     replay::verify(control, &replica)?;
     watermark::verify(cluster, &control.wal, replica.replayed)?;
-    // The peer's rewind replays from the last common checkpoint, so the WAL since then is kept on top of what the peer may miss.
+    // The peer's rewind replays from the last common checkpoint, so keep the WAL since then in addition to the
+    // configured amount.
     let configuration = cluster.configuration();
     let mut sizes = configuration.entries.iter().filter(|entry| entry.name == "wal_keep_size");
     let configured =
@@ -123,7 +125,7 @@ fn promote(cluster: &Cluster, is_promoted: impl Fn() -> Result<bool>) -> Result<
 
 /// Records the new timeline in the control file, where the peer's `pg_rewind` reads it.
 pub fn checkpoint(cluster: &Cluster) -> Result<()> {
-    // A checkpoint would hold up the `alone` that follows a failover.
+    // Wait first: a checkpoint would delay the switch to standalone that follows a failover.
     std::thread::sleep(Duration::from_secs(1));
     Session::local(cluster, server::CLEAN_SHUTDOWN)?.execute("CHECKPOINT")
 }
@@ -132,8 +134,10 @@ pub fn stop(cluster: &Cluster) -> Result<()> {
     if is_origin(cluster) || !demote(cluster)? {
         return Ok(());
     }
-    if let Some(unit) = cluster.unit().filter(|_| !cluster.is_being_upgraded()) {
-        // The server returns as a standby. systemd refuses this while somebody else stops the unit.
+    if let Some(unit) = cluster.unit()
+        && !cluster.is_being_upgraded()
+    {
+        // Restart the server as a standby. systemd refuses this while another job is stopping the unit.
         unit.reset();
         let _ = unit.systemctl("restart").args(["--no-block", "--job-mode=fail"]).output();
     }
@@ -178,7 +182,7 @@ fn require_primary(cluster: &Cluster) -> Result<Option<u64>> {
 
 pub fn alone(cluster: &Cluster) -> Result<()> {
     let role = Role::Standalone { keep_mb: require_primary(cluster)? };
-    // Commits are frozen, so the reload is requested before anything is asked.
+    // Commits are blocked, so request the reload before running any query.
     role.write(cluster)?;
     match Session::local(cluster, PROMPT) {
         Ok(session) => role.apply(cluster, &session),
@@ -191,8 +195,8 @@ pub fn alone(cluster: &Cluster) -> Result<()> {
     }
 }
 
-/// Returns whether the replica was seen in sync, and the files show nothing that would have let a commit pass it since.
-/// This stands in for an observation while the server refuses our sessions.
+/// Returns whether the replica was seen in sync, and no configuration change since could have let a commit bypass it.
+/// Used instead of an observation while the server refuses our sessions.
 pub fn has_stayed_synchronous(cluster: &Cluster) -> bool {
     let Some(Role::Synchronous { since }) = Role::read(cluster) else { return false };
     watermark::read(cluster) >= Some(since)

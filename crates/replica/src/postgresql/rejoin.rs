@@ -1,4 +1,5 @@
-//! Makes this node a replica of the primary: it follows, else rewinds, else rebuilds.
+//! Makes this node a replica of the primary: by streaming if possible, otherwise after a rewind, otherwise from a base
+//! backup.
 
 use super::backup::{self, Backup};
 use super::cluster::Cluster;
@@ -21,11 +22,13 @@ use crate::wait::Deadline;
 use std::time::Duration;
 
 const STREAM_TIMEOUT: Duration = Duration::from_secs(20);
-/// A WAL receiver calls itself streaming before the primary has accepted its position, so it has to last this long.
+/// How long streaming must last to count. A WAL receiver reports streaming before the primary has accepted its
+/// position.
 const STABLE: Duration = Duration::from_millis(200);
-/// The runtime file whose age says when data that did not recover were last replaced.
+/// The runtime file whose modification time records when unrecoverable data were last replaced.
 const REPLACED: &str = "replaced";
-/// If new data do not recover either, the cause is elsewhere, and more base backups would only load the primary.
+/// The minimum interval between such replacements. If fresh data do not recover either, more base backups would only
+/// load the primary.
 const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The number of discarded WAL tails that are kept.
 const TAILS: usize = 3;
@@ -69,7 +72,7 @@ pub fn rejoin(cluster: &Cluster, request: &Request) -> Result<()> {
     Ok(())
 }
 
-/// Follows the primary with the existing data. If that takes a base backup, returns what becomes of them.
+/// Tries to replicate with the existing data. If a base backup is needed instead, returns what to do with the old data.
 fn reuse_data(cluster: &Cluster, request: &Request, peer: &Peer) -> Result<Option<OldData>> {
     let data = &cluster.data;
     let requested = data.has(Mark::RebuildRequested);
@@ -131,7 +134,8 @@ fn replace_unrecoverable(cluster: &Cluster, peer: &Peer, error: Error) -> Result
     follow(cluster, peer)
 }
 
-/// Keeps the WAL that is about to be discarded. No client was told of its commits, unless a session chose not to wait.
+/// Saves the WAL that is about to be discarded. Its commits were never acknowledged, unless a session disabled
+/// synchronous commit.
 fn save_tail(cluster: &Cluster, wal: &Wal, comparison: &Comparison) -> Result<()> {
     let tails = cluster.data.sibling("diverged");
     let directory = tails.join(format!("{:016X}", comparison.common.0));
@@ -148,8 +152,8 @@ fn save_tail(cluster: &Cluster, wal: &Wal, comparison: &Comparison) -> Result<()
 }
 
 fn rewind(cluster: &Cluster, mut session: Session, wal: &Wal, peer: &Peer) -> Result<()> {
-    // pg_rewind reads from the control files how far this node came, and on which timeline the primary is. The first checkpoint
-    // may make a restartpoint. The second finds none to make, and records the end of replay.
+    // pg_rewind reads this node's position and the primary's timeline from the control files. Two checkpoints are
+    // needed: the first may create a restartpoint, and the second then records the end of replay.
     protocol::step("checkpoint before the rewind");
     session.timeout = server::CLEAN_SHUTDOWN;
     session.execute("CHECKPOINT; CHECKPOINT")?;
@@ -162,7 +166,7 @@ fn rewind(cluster: &Cluster, mut session: Session, wal: &Wal, peer: &Peer) -> Re
     let source = format!("--source-server={}", peer::with_database(&peer.conninfo, cluster.version));
     let pg_rewind =
         || cluster.program("pg_rewind").args([&source, "--no-ensure-shutdown", "-D"]).arg(cluster.data.path());
-    // After its plan, a dry run would fetch all the data only to discard them.
+    // Stop the dry run once it has printed its plan, or it would fetch all the data only to discard them.
     let dry_run = pg_rewind().args(["--dry-run", "--progress"]).timeout(server::RECOVERY_STALL);
     let plan = dry_run.output_until(|line| line.contains("need to copy"))?;
     let checkpoint =

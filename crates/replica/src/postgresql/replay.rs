@@ -24,7 +24,7 @@ pub fn prepare(cluster: &Cluster) -> Result<()> {
     settings::disable_conflicts(cluster)
 }
 
-/// Stops streaming and replays all local WAL. The server is started or restarted if that takes it.
+/// Stops streaming and replays all local WAL, starting or restarting the server if necessary.
 pub fn finish(cluster: &Cluster) -> Result<(Session, ReplicaState)> {
     Role::Detached.write(cluster)?;
     let mut restarts = 0;
@@ -33,7 +33,7 @@ pub fn finish(cluster: &Cluster) -> Result<(Session, ReplicaState)> {
         server::ensure_running(cluster, StartMode::HotStandby)?;
         match replay_all(cluster) {
             Ok(Some(finished)) => return Ok(finished),
-            // The lock is in the WAL, so a restart would take it again.
+            // The catalog lock is replayed from the WAL, so a restart would not clear it.
             Err(Error::LoginBlocked) => return Err(Error::LoginBlocked),
             _ if restarts < RESTARTS => restarts += 1,
             Ok(None) => return Err(Error::NotApplied("recovery_target")),
@@ -54,7 +54,7 @@ fn replay_all(cluster: &Cluster) -> Result<Option<(Session, ReplicaState)>> {
     session.timeout = PATIENT;
     Role::Detached.apply(cluster, &session)?;
     let mut deadline = Deadline::new("replay to advance", server::RECOVERY_STALL);
-    let mut rereading = Deadline::new("the last records", HUNG_AFTER);
+    let mut rereading = Deadline::new("the last WAL records to be replayed", HUNG_AFTER);
     let mut progress = Progress::new("replay");
     loop {
         let Observation::Replica(replica) = Observation::take(&session)? else { return Ok(None) };
@@ -66,7 +66,8 @@ fn replay_all(cluster: &Cluster) -> Result<Option<(Session, ReplicaState)>> {
             // A server that has paused because its limits are too low exits here, and is restarted with higher ones.
             session.execute("SELECT pg_wal_replay_resume()")?;
         } else if replica.final_position().is_some() {
-            // The startup process can go to sleep when the receiver ends, before it has read that one's last records.
+            // The startup process can go to sleep when the WAL receiver exits, without reading the last records
+            // received.
             rereading.extend_on(&replica.replayed.to_string());
             if replica.unreplayed() == 0
                 || verify(&Control::read(cluster)?, &replica).is_ok()

@@ -16,14 +16,14 @@ use crate::wait::Deadline;
 use std::time::Duration;
 
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(20);
-/// A reload without effect after this time is examined for lines that defeat it.
+/// If a reload has had no effect after this time, the configuration is searched for overriding lines.
 const REPAIR_AFTER: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 const KEEP_SIZE: &str = "wal_keep_size";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Role {
-    /// A standby that follows nobody.
+    /// A standby without an upstream server.
     Detached,
     Replica {
         conninfo: String,
@@ -61,7 +61,7 @@ impl Role {
 
     /// Reserves the space for later changes of role.
     pub fn reserve(cluster: &Cluster) {
-        // The audit reports a /run that is full already.
+        // Ignore errors: the audit reports a full /run.
         let _ = as_root(|| ReservedFile(cluster.role_file()).reserve());
     }
 
@@ -98,7 +98,7 @@ impl Role {
             // The WAL is needed for the comparison with the peer, and the log for the cause of a failed start.
             Role::Detached => ("copy", &[(KEEP_SIZE, "1TB"), ("lc_messages", "C")]),
             Role::Replica { .. } => ("follower", &[(RETRY_INTERVAL, "1s")]),
-            // A promotion can sleep for one such interval.
+            // Keep the retry interval short, because a promotion can be delayed by one interval.
             Role::Primary { .. } => ("writer", &[(RETRY_INTERVAL, "10ms")]),
             Role::Standalone { .. } => ("writer, alone", &[]),
             Role::Synchronous { .. } => ("writer, both", &[]),

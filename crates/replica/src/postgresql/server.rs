@@ -20,12 +20,14 @@ pub const CLEAN_SHUTDOWN: Duration = Duration::from_secs(600);
 /// The time that recovery may spend without progress.
 pub const RECOVERY_STALL: Duration = Duration::from_secs(600);
 const UNIT_TIMEOUT: Duration = Duration::from_secs(60);
-/// The time that a start or stop by somebody else gets. Taking over would make their `systemctl` fail.
+/// How long to wait for a start or stop by another program. Interfering would make its `systemctl` call fail.
 const FOREIGN_JOB: Duration = Duration::from_secs(20);
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A start can meet the unit's previous job, and replay can raise the required limits.
+/// The number of start attempts. A start can collide with the unit's previous job, and replay can raise the required
+/// limits.
 const ATTEMPTS: u32 = 4;
-/// A standby that lacks the WAL to open waits for it forever. This number of idle samples takes about ten seconds.
+/// The number of idle samples (about ten seconds) after which a standby is taken to lack the WAL that it needs to open.
+/// It would wait for ever.
 const STARVED_SAMPLES: u32 = 250;
 /// The runtime file that marks a server which was started only to report its position.
 const OPENED: &str = "opened";
@@ -35,7 +37,7 @@ const TEMPORARY: &str = " # for one start by Systole";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartMode {
-    /// As the files on disk say.
+    /// Start with the configuration on disk, unchanged.
     Plain,
     /// In recovery and open for queries, with limits as high as the WAL requires.
     HotStandby,
@@ -168,7 +170,8 @@ pub fn set_temporary(cluster: &Cluster, assignments: &[String]) -> Result<()> {
 
 /// Ends the server and its unit.
 pub fn shut_down(cluster: &Cluster, grace: Duration) -> Result<()> {
-    // The server goes first. systemd stops a unit that is still activating by SIGTERM to every process, which hangs PostgreSQL.
+    // Stop the server before the unit. systemd stops an activating unit by sending SIGTERM to every process, which
+    // hangs PostgreSQL.
     process::terminate(cluster, grace)?;
     let Some(unit) = cluster.unit() else { return Ok(()) };
     let deadline = Deadline::new("PostgreSQL's unit to stop", UNIT_TIMEOUT);
@@ -223,7 +226,7 @@ impl Log<'_> {
         let text = self.text();
         let mut fatal =
             text.lines().filter_map(|line| Some(line.split_once("FATAL:").or(line.split_once("PANIC:"))?.1.trim()));
-        // Clients that are turned away are a consequence.
+        // Skip errors about rejected clients, which are only a consequence.
         let cause =
             fatal.rfind(|message| !message.starts_with("the database system ") && !message.starts_with("terminating "));
         format!("{} (see {})", cause.unwrap_or("no cause was logged"), self.cluster.log_file().display())

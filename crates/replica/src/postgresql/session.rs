@@ -46,7 +46,7 @@ pub fn conninfo(parameters: &[(&str, &str)]) -> String {
 
 enum Transport {
     Library(Box<(Runtime, Client)>),
-    /// For the two things that the library lacks here: TLS, and a connection through a WAL sender's slot.
+    /// Runs `psql`, for what the client library lacks here: TLS, and connecting through a WAL sender's slot.
     Psql {
         program: PathBuf,
         conninfo: String,
@@ -94,7 +94,7 @@ impl Session {
         Ok(Session { transport: Transport::Library(Box::new((runtime, client))), timeout })
     }
 
-    /// Prepares a session that connects anew for each query.
+    /// Prepares a session that opens a new connection for each query.
     pub fn by_psql(cluster: &Cluster, conninfo: String, timeout: Duration) -> Session {
         Session { transport: Transport::Psql { program: cluster.program_path("psql"), conninfo }, timeout }
     }

@@ -121,7 +121,7 @@ pub fn review(cluster: &Cluster, configuration: &Configuration) -> Vec<Finding> 
     if configuration.get("wal_level").is_some_and(|level| level.eq_ignore_ascii_case("minimal")) {
         findings.push(Finding::Requires("wal_level = replica or logical"));
     }
-    // Two for a base backup, and two for the driver while clients have all other slots.
+    // A base backup needs two WAL senders, and the driver needs two when clients have taken all other connection slots.
     if configuration.number("max_wal_senders").is_some_and(|senders| senders < 4) {
         findings.push(Finding::Requires("max_wal_senders = 4 or more"));
     }

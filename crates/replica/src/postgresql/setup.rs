@@ -31,7 +31,7 @@ pub fn setup(cluster: &Cluster, request: &Request) -> Result<()> {
         refuse(preflight::files(cluster, request.is_home))?;
         first_setup(cluster, request)?;
     }
-    print(format_args!("This node's copy of {} is ready.", cluster.id()));
+    print(format_args!("This node's replica of {} is ready.", cluster.id()));
     Ok(())
 }
 
@@ -111,7 +111,7 @@ fn set_up_replica(cluster: &Cluster, peer: &Peer, snapshot: &Snapshot) -> Result
         .map_err(|cause| undone(cause, snapshot.restore().map_err(Error::from)))?;
     // From here on a failure keeps the backup, which may have taken hours. The next setup continues with it.
     if let Some(aside) = backup.install()? {
-        print("The cluster that was here is set aside. Remove it when you do not need it:");
+        print("The previous data on this node were moved aside. Remove them when you no longer need them:");
         protocol::report_aside(&aside);
     }
     write_settings(cluster)?;
@@ -137,7 +137,7 @@ fn set_up_origin(cluster: &Cluster, request: &Request, snapshot: &Snapshot) -> R
 }
 
 fn convert(cluster: &Cluster, request: &Request, session: Session) -> Result<()> {
-    print("Creating the role systole, which replicates and rewinds.");
+    print("Creating the database role systole for replication and pg_rewind.");
     access::create_role(&session, &request.secret)?;
     access::write_password(cluster, &request.secret)?;
     files::write(&cluster.data.mark_path(Mark::Origin), format!("{STANDBY_NAMES} = ''\n"), 0o644)?;
@@ -159,7 +159,7 @@ fn convert(cluster: &Cluster, request: &Request, session: Session) -> Result<()>
 }
 
 fn restart(cluster: &Cluster, mut session: Session) -> Result<()> {
-    // Clients work during this checkpoint, which leaves little for that of the shutdown.
+    // Run a checkpoint while clients can still work, so that the shutdown checkpoint is short.
     session.timeout = CLEAN_SHUTDOWN;
     session.execute("CHECKPOINT")?;
     server::shut_down(cluster, CLEAN_SHUTDOWN)?;
@@ -203,12 +203,15 @@ pub fn remove(cluster: &Cluster, request: &Request) -> Result<()> {
     Ok(())
 }
 
-/// Clients may depend on the `listen_addresses` of the setup, and would be locked out at the next restart.
+/// Preserves the `listen_addresses` of the setup. Clients may depend on it, and would be locked out at the next
+/// restart.
 fn keep_listening(cluster: &Cluster) -> Result<()> {
     let file = cluster.etc.join("conf.d/listen_addresses.conf");
     let configuration = cluster.configuration();
     let ours = configuration.entry("listen_addresses").filter(|entry| entry.place.file == cluster.settings_file());
-    if let Some(entry) = ours.filter(|_| !file.exists()) {
+    if let Some(entry) = ours
+        && !file.exists()
+    {
         print(format_args!("Keeping listen_addresses in {}.", file.display()));
         files::write(&file, format!("listen_addresses = {}\n", quote(&entry.value)), 0o644)?;
     }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tokio_postgres::error::SqlState;
 
-/// Each database costs a connection, and `fit` has to answer in time.
+/// The time limit for checking databases. Each costs a connection, and `fit` has to answer in time.
 const SCAN_TIME: Duration = Duration::from_secs(5);
 
 const EXTENSION_LIBRARIES: &str = "SELECT DISTINCT extname AS extension, probin AS name FROM pg_extension
