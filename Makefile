@@ -1,8 +1,7 @@
-# Everything the project does, each by one plain command.
+# Build, test and packaging commands. `make help` lists them.
 # Targets that depend on a setup-* install the Debian packages they need, Rust too; the others need Rust only.
 
-# Namespaces, raw sockets and addresses need root. A user with sudo gives it to the programs that cargo starts,
-# not to cargo.
+# Namespaces, raw sockets and addresses need root. For other users, sudo runs the programs that cargo starts, but not cargo itself.
 ifneq ($(shell id -u),0)
 SUDO = sudo --preserve-env
 AS_ROOT = --config 'target."cfg(unix)".runner = ["sudo", "--preserve-env"]'
@@ -11,26 +10,26 @@ endif
 # Runs the tests of the target whose recipe it is in: its tier (xtask/tiers.txt), and those marked #[ignore = "make TARGET"].
 RUN_TESTS = packaging/rust.sh xtask test $@ $(SUDO)
 
-# Of a long-running target, only the tests with this in their name: make stalls ONLY=starved
+# Limits a long-running target to the tests with this in their name: make stalls ONLY=starved
 export ONLY =
 
-# What make demo tells the demo, for example: make demo ARGS=--keep
+# Arguments for make demo, for example: make demo ARGS=--keep
 ARGS =
 
 # The versions that count as released.
 export RELEASED = 02177fe 9753fecf 2f61f0ea
 
-# How many random stops make stalls makes, and with how many pairs side by side.
+# The number of random stalls in make stalls, and of pairs that run in parallel.
 STALLS = 1000
 STALLS_PAIRS = 8
 
-# How long make chaos goes on, and by which seed; without one it takes another each time.
+# The duration and the seed of make chaos. The default seed is random.
 CHAOS_MINUTES = 7
 CHAOS_SEED =
-# 0: the pair has no null-modem.
+# With 0, the pair has a witness instead of a serial link.
 export CHAOS_SERIAL = 1
 
-# How many seeds make sim plays, and of how many cases of the small scopes it tries one.
+# The number of seeds in make sim. Of the exhaustive cases, it runs one in every SIM_STRIDE.
 SIM_SEEDS = 20000
 SIM_STRIDE = 50
 
@@ -45,64 +44,64 @@ FAILOVER = whole
 # The GnuPG key that signs a release: its fingerprint or mail address.
 export KEY =
 
-# Where make install puts things; DESTDIR is a tree that is being made, for a package.
+# Where make install puts things; DESTDIR is a staging directory for packaging.
 export PREFIX = /usr/local
 export DESTDIR =
 
 .PHONY: help demo test test-full test-manual upgrade interop soak stalls chaos chaos-data test-postgresql test-drbd pictures sim sim-mutants fuzz fuzz-replay bless check format clippy doc shellcheck tidy deny advisories bench bench-lab bench-failover deb test-deb release test-release arm test-arm install uninstall cargo-deny
 .DEFAULT_GOAL := help
 
-help: ## this list
+help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
 
-demo: setup-demo ## two nodes on this machine, real Apache, every failure of the tutorial
+demo: setup-demo ## run two nodes with Apache on this machine, and show each kind of failover
 	packaging/rust.sh run --locked --package systole $(AS_ROOT) -- demo $(ARGS)
 
-test: setup-test ## the quick tier: all pure and kernel tests, and one story with real daemons for each mechanism; one alone: cargo test NAME
+test: setup-test ## run the quick tests: unit and kernel tests, and one test with real daemons for each mechanism
 	$(RUN_TESTS)
 
-test-full: setup-test-full ## the full tier: all other stories, and pairs with each released version
+test-full: setup-test-full ## run all other tests with real daemons, and pairs with each released version
 	$(RUN_TESTS)
 
-test-manual: setup-test-full ## types the French tutorial and the migration from Heartbeat on two machines with systemd
+test-manual: setup-test-full ## run the commands of the French tutorial and the migration guide on two machines with systemd
 	$(RUN_TESTS)
 
-upgrade: setup-test setup-deb ## pairs with each released version, and the upgrade of its package, also with units that people changed
+upgrade: setup-test setup-deb ## test mixed pairs and the package upgrade for each released version
 	$(RUN_TESTS)
 	set -e; for commit in $(RELEASED); do packaging/released-deb.sh $$commit $$(cargo xtask earlier $$commit systole); done
 	SYSTOLE_PROGRAM=$${CARGO_TARGET_DIR:-target}/debug/systole packaging/build-deb.sh $${CARGO_TARGET_DIR:-target}/upgrade
 	$(SUDO) packaging/test-upgrade.sh $${CARGO_TARGET_DIR:-target}/upgrade/systole.deb $(RELEASED:%=target/earlier/%.deb)
 
-interop: setup-test ## the scenarios beside Debian's Heartbeat that no tier has, with two, one and none of it; about an hour
+interop: setup-test ## run the remaining scenarios against Debian's Heartbeat (an hour)
 	$(RUN_TESTS)
 
-soak: setup-test ## one Heartbeat and one of ours for half an hour on a bad network, both ways round: an hour
+soak: setup-test ## run mixed Heartbeat and Systole pairs on a bad network (an hour)
 	$(RUN_TESTS)
 
-stalls: setup-test ## daemons stopped at random 1,000 times, cores starved, beats filtered: nothing moves; two hours (STALLS=100 STARVED_FAST=60)
+stalls: setup-test ## test random daemon stalls, CPU starvation and filtered heartbeats (two hours; shorter: STALLS=100 STARVED_FAST=60)
 	STALLS=$(STALLS) STALLS_PAIRS=$(STALLS_PAIRS) $(RUN_TESTS)
 
-chaos: setup-test-full ## random faults of real machines, twice seven minutes: the outage after each, and whether "fine" survives a lost node (CHAOS_MINUTES=15 CHAOS_SEED=7)
+chaos: setup-test-full ## inject random faults into real daemons and report each outage (14 minutes; options: CHAOS_MINUTES=15 CHAOS_SEED=7)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
-chaos-data: setup-test-full ## the same misfortunes for PostgreSQL under Systole and under Patroni: is a confirmed row lost? (CHAOS_MINUTES=60)
+chaos-data: setup-test-full ## count lost commits of PostgreSQL under random faults, with Systole and with Patroni (option: CHAOS_MINUTES=60)
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
-test-postgresql: setup-test-full ## the recipes of the PostgreSQL manual, its rarer faults, and versions 13 and 18 from conda-forge
+test-postgresql: setup-test-full ## test the recipes of the PostgreSQL manual, rarer faults, and versions 13 and 18 from conda-forge
 	packaging/postgresql.sh
 	$(RUN_TESTS)
 
-test-drbd: setup-drbd ## real DRBD in two QEMU guests: each story, then misfortunes (CHAOS_MINUTES=60)
+test-drbd: setup-drbd ## test DRBD in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
 	cargo build --locked --profile deb --package systole
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
 
-pictures: setup-test-full ## screenshots of the status page in target/pictures; those that the manual shows go to docs/pictures
+pictures: setup-test-full ## take screenshots of the status page in target/pictures, and update docs/pictures
 	rm -rf target/pictures && mkdir -p target/pictures
 	SYSTOLE_PICTURES=$(CURDIR)/target/pictures $(RUN_TESTS)
 	rm -f docs/pictures/*
-	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
+	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' README.md docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
 
-sim: ## whole clusters from seeds with faults, judged by invariants; half an hour on two processors (SIM_SEEDS=1000); .ci/run plays 1,000 of 20,000
+sim: ## simulate clusters with random faults and check the invariants (half an hour; shorter: SIM_SEEDS=1000)
 	cargo run --locked --profile sim --package systole-sim -- kept
 	cargo run --locked --profile sim --package systole-sim -- hunt --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --data --seeds $$(($(SIM_SEEDS) / 5)) --jobs 2
@@ -112,82 +111,82 @@ sim: ## whole clusters from seeds with faults, judged by invariants; half an hou
 	cargo run --locked --profile sim --package systole-sim -- hunt --outage --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- scopes --stride $(SIM_STRIDE) --jobs 2
 
-fuzz: setup-fuzz ## arbitrary bytes for parsers, sockets and core, guided by coverage; a minute for each target
+fuzz: setup-fuzz ## fuzz the parsers, sockets and core (a minute for each target)
 	fuzz/run.sh $(FUZZ_SECONDS) $(FUZZ_TARGETS)
 
-fuzz-replay: ## builds the fuzz targets and gives each its kept inputs once
+fuzz-replay: ## build the fuzz targets and run their saved inputs once
 	fuzz/replay.sh
 
-sim-mutants: ## the judge is judged: each deliberate mistake in the core must be found with the seeds of make sim
+sim-mutants: ## check that the simulator detects each deliberate bug in the core
 	cargo xtask mutants --rules --seeds $(SIM_SEEDS) --seconds 600 --jobs 2
 
-bless: ## writes what the scenarios do now as what is expected of them; the diff is the review
+bless: ## update the expected output of the scenarios; review the diff afterwards
 	SCENARIOS=bless cargo test --locked --package systole-sim --test scenarios
 
-check: format clippy doc shellcheck tidy deny ## format, lints, API documentation, shell scripts, house rules, licences
+check: format clippy doc shellcheck tidy deny ## check formatting, lints, API documentation, shell scripts, project rules and licences
 
-format: ## layout of the code
+format: ## check the formatting of the code
 	cargo fmt --all --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
 
-clippy: ## lints, warnings are errors
+clippy: ## run the Rust lints; warnings are errors
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo clippy --locked --manifest-path fuzz/Cargo.toml --target-dir $${CARGO_TARGET_DIR:-target} --all-targets -- -D warnings
 
-doc: ## API documentation in target/doc, warnings are errors
+doc: ## build the API documentation in target/doc; warnings are errors
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
 
-shellcheck: setup-shellcheck ## lints for shell scripts
+shellcheck: setup-shellcheck ## lint the shell scripts
 	packaging/shellcheck.sh
 
-tidy: ## house rules that no other tool checks
+tidy: ## check the project's own rules
 	cargo xtask tidy
 
-deny: cargo-deny ## licences, duplicates and origins of dependencies
+deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 	cargo deny --locked check --hide-inclusion-graph licenses bans sources
 
-advisories: cargo-deny ## known holes in dependencies; fetches the database of advisories
+advisories: cargo-deny ## check dependencies for known vulnerabilities (downloads the advisory database)
 	cargo deny --locked check advisories
 
-bench: ## figures of docs/benchmarks/pair.md
+bench: ## measure a pair's failover times, heartbeat latency and idle cost
 	cargo bench --locked --workspace
 
-bench-lab: setup-test-full setup-failover ## times that are measured in the lab, on a quiet machine; one of them: ONLY=NAME
+bench-lab: setup-test-full setup-failover ## measure failover and witness timings on an idle machine (option: ONLY=NAME)
 	$(RUN_TESTS)
 
-bench-failover: setup-failover ## the same faults for Systole and three other products; FAILOVER=short for 15 minutes
+bench-failover: setup-failover ## compare Systole with Heartbeat, keepalived and Pacemaker (shorter: FAILOVER=short)
 	cargo bench --locked --package systole --bench failover $(AS_ROOT) -- $(FAILOVER)
 
-deb: setup-deb ## a Debian package for machines like this one, in target/debian
+deb: setup-deb ## build a Debian package for this architecture in target/debian
 	packaging/build-deb.sh
 	packaging/test-deb.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 
-test-deb: deb ## that package is installed, run and removed under a throw-away systemd
+test-deb: deb ## install, run and remove that package under a temporary systemd
 	$(SUDO) packaging/test-install.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 
-release: setup-release ## packages for all machines in target/dist, a source for apt and dnf; KEY=you@example.org signs it
+release: setup-release ## build all packages and an apt and dnf repository in target/dist (to sign: KEY=you@example.org)
 	packaging/release.sh
 
-test-release: setup-release setup-test-release ## each package of target/dist is installed, upgraded and removed in a root of its own
+test-release: setup-release setup-test-release ## install, upgrade and remove each package of target/dist in a temporary root
 	$(SUDO) packaging/test-release.sh
 
 # What differs on arm64 are the types of the C library, which only systole-sys uses.
-arm: ## type check with musl and Debian's Rust: the program for armhf, its system calls for arm64
+arm: ## type-check the program for armhf and its system calls for arm64, with musl and Debian's Rust
 	packaging/static.sh armhf check --quiet --package systole --package systole-replica && packaging/static.sh arm64 check --quiet --package systole-sys || \
-		{ [ $$? = 69 ] && echo "SKIPPED arm64 and armhf: Debian's Rust cannot be had here"; }
+		{ [ $$? = 69 ] && echo "SKIPPED arm64 and armhf: Debian's Rust is not available"; }
 
-test-arm: setup-test-release ## the unit tests of core, wire and sys for arm64 and armhf, under an emulator
+test-arm: setup-test-release ## run the unit tests of core, wire and sys in arm64 and armhf emulators
 	packaging/test-arm.sh $(SUDO)
 
 # SYSTOLE_PROGRAM names a program that is built already, with systole-replica beside it.
-install: ## onto this machine below PREFIX (/usr/local), or into DESTDIR; make uninstall takes it away
+install: ## install into PREFIX (/usr/local), or stage into DESTDIR
 	$(if $(SYSTOLE_PROGRAM),,SYSTOLE_VERSION=$$(packaging/version.sh) cargo build --locked --release --package systole --package systole-replica)
 	$(if $(SYSTOLE_PROGRAM),,cargo xtask manual $${CARGO_TARGET_DIR:-target}/release/systole)
 	set -e; bundle=$$(mktemp -d); trap 'rm -r "$$bundle"' EXIT; \
 		packaging/bundle.sh $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole) "$$bundle"; \
 		sh "$$bundle/install.sh"
 
-uninstall: ## what make install brought; the node hands over first, your files stay
+uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 setup-test:

@@ -1,4 +1,5 @@
-# Sourced: fetches Debian's packages and unpacks them into a directory, without installing them. Needs no rights.
+# shellcheck shell=sh
+# Sourced. Downloads Debian packages and unpacks them into a directory, without installing them. Needs no root.
 
 # Prints the address of the Debian mirror that this machine uses; MIRROR names another.
 mirror() {
@@ -38,13 +39,13 @@ CONF
     apt-get -qq -c "$1/apt/conf" update
 }
 
-# After fetch_lists. DIRECTORY/unpacked exists only when all went well.
+# Call fetch_lists first. DIRECTORY/unpacked is created only on success.
 unpack() ( # DIRECTORY PACKAGE...
-    cd "$1/apt"
+    cd "$1/apt" || exit
     shift
     apt-get -qq -c conf download "$@"
     for package in *.deb; do dpkg -x "$package" ..; done
-    cd ..
+    cd .. || exit
     rm -r apt
     touch unpacked
 )

@@ -1,12 +1,14 @@
-# Sourced by the tests of packages, after $package and $test were set: a systemd of its own on an overlay of this machine's
-# root, with the package at /package.deb and further files of $binds ("PATH SOURCE" a line); this machine keeps nothing.
-# $booted names the file in /run that shows the end of another kind of boot. Needs root.
+# shellcheck shell=sh
+# Sourced by the package tests, which first set $package and $test. Boots a temporary systemd on an overlay of the host's root, so
+# the host is not changed. The package is at /package.deb; $binds lists further files, one "PATH SOURCE" on each line. For another
+# init system, $booted names the file in /run that signals the end of the boot. Needs root.
+: "${test:?}" "${package:?}"
 export LC_ALL=C
 work=$(mktemp -d)
 name=systole-$test-$$
 boot=
 end() {
-    [ -z "$boot" ] || { kill -KILL "$boot" && wait "$boot" || true; } 2>/dev/null
+    if [ -n "$boot" ] && kill -KILL "$boot"; then wait "$boot" || true; fi 2>/dev/null
     group=$(findmnt -n -t cgroup2 -o TARGET | head -n 1)/$name
     # A control group can be removed when its last process is dead, which takes a moment.
     for _ in $(seq 100); do
@@ -21,7 +23,7 @@ trap 'exit 1' HUP INT TERM
 mkdir -p "$work/root/etc/systemd/system/systoled.service.d"
 units=$work/root/etc/systemd/system
 printf '[Unit]\nRequires=dbus.socket\nWants=dbus.service\nAfter=dbus.socket\nAllowIsolate=yes\n' >"$units/test.target"
-# Of this machine's own units nothing is wanted.
+# Start none of the host's own units.
 printf '[Unit]\nDefaultDependencies=no\n' | tee "$units/network-online.target" >"$units/systoled.service.d/test.conf"
 # shellcheck disable=SC2129
 printf '[Service]\nStandardError=append:/run/said\n' >>"$units/systoled.service.d/test.conf"
@@ -53,14 +55,14 @@ comes() { # COMMAND...: succeeds within two minutes
     done
     return 1
 }
-# This machine may be in use itself.
+# The host may have a Systole configuration of its own.
 inside rm -rf /etc/ha.d /etc/heartbeat /var/lib/heartbeat
-# A network with an address, and the three files with this line of haresources.
+# Creates an interface with an address, and a configuration with the given line of haresources.
 set_up() {
     inside sh -eu -s "$1" <<'INSIDE'
 if ! ip link show eth0 >/dev/null 2>&1; then
     ip link set lo up
-    # By its path: the ip of BusyBox makes no named pairs.
+    # Use the full path, because BusyBox's ip cannot create named veth pairs.
     /sbin/ip link add eth0 type veth peer name eth1
     ip addr add 192.168.1.1/24 brd + dev eth0
     ip link set eth0 up

@@ -15,7 +15,7 @@ if [ -n "${SYSTOLE_PROGRAM:-}" ]; then
     install --strip "$(dirname "$SYSTOLE_PROGRAM")/systole-replica" "$program-replica"
     packaging/rust.sh xtask manual "$program"
 else
-    # Together, so that they share their libraries.
+    # Build both programs in one call, so that their dependencies are compiled once.
     packaging/rust.sh build --locked --profile deb --package systole --package systole-replica --package systole-manual
     # Cargo forgets the profile's `strip` for a package that has settings of its own.
     install -D --strip "$target/deb/systole" "$program"
@@ -23,6 +23,6 @@ else
     "$target/deb/systole-manual" "$program"
 fi
 packaging/licences.sh
-# Somebody waits for this package, and copies it only twice.
+# Prefer a quick build to a small file: this package is only copied to two nodes.
 DPKG_DEB_COMPRESSOR_LEVEL=1 packaging/pack.sh "$program" "$version" "$architecture" "$directory" deb
 ln -f "$directory/systole_$version-1_$architecture.deb" "$directory/systole.deb"

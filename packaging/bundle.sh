@@ -1,6 +1,6 @@
 #!/bin/sh
-# Lays out all that an installation consists of: DIRECTORY/usr and DIRECTORY/etc, beside install.sh and the hooks. That is the content
-# of the tar; the .deb, the .rpm and `make install` are made from it.
+# Builds the tree to install: DIRECTORY/usr, DIRECTORY/etc, install.sh and the hooks. The tar file contains this tree; the .deb,
+# the .rpm and `make install` are made from it.
 set -eu
 [ $# -eq 2 ] || { echo "usage: $0 PROGRAM DIRECTORY" >&2; exit 2; }
 program=$(realpath "$1") bundle=$(realpath -m "$2")
@@ -18,18 +18,18 @@ link() { mkdir -p "$bundle/${2%/*}" && ln -s "$1" "$bundle/$2"; } # TO PATH
 
 for script in packaging/install.sh packaging/hooks/*; do put "$script" "${script#packaging/}" 755; done
 
-# One executable; the name it is called by says what it is.
+# The executable chooses its behaviour by the name that it is called by.
 put "$program" usr/bin/systole 755
 link ../bin/systole usr/sbin/systoled
-# Heartbeat's tools where Debian had them, so that scripts find them. Not its daemon in /usr/libexec/heartbeat: the init
-# script that a removed Heartbeat leaves behind would start this one beside its unit.
+# Install Heartbeat's tools at their Debian paths, for existing scripts. Leave out its daemon in /usr/libexec/heartbeat: the init
+# script of a removed Heartbeat package would start it in addition to the unit.
 link ../bin/systole usr/sbin/heartbeat
 for name in cl_status cl_respawn; do link systole "usr/bin/$name"; done
 for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
     link ../../bin/systole "usr/share/heartbeat/$name"
 done
 
-# Old files of DRBD name its handler in either place.
+# Existing DRBD configurations name the handler at either path.
 for directory in lib libexec; do link ../../bin/systole "usr/$directory/heartbeat/drbd-peer-outdater"; done
 put "$drivers" usr/lib/systole/systole-replica 755
 for script in packaging/resource.d/*; do put "$script" "usr/lib/systole/${script#packaging/}" 755; done
@@ -45,7 +45,7 @@ docs=usr/share/doc/systole
 for file in packaging/monitoring/*; do put "$file" "$docs/${file#packaging/}"; done
 packaging/pages.sh "$bundle/$docs" README.md
 
-# Written by `cargo xtask manual`; without them the rest works.
+# Man pages and completions come from `cargo xtask manual`, and are optional.
 [ -e "$target/man/systole.1" ] || exit 0
 for page in "$target"/man/*.[158]; do put "$page" "usr/share/man/man${page##*.}/${page##*/}"; done
 gzip -9nr "$bundle/usr/share/man"

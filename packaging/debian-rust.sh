@@ -1,7 +1,6 @@
 #!/bin/sh
-# Runs cargo (`packaging/debian-rust.sh check --package systole`) of the Rust that Debian packages, which is what a fresh
-# machine gets, without installing it: it lies below the target directory, and so does what it builds. Needs no rights.
-# Exit status 69: that Rust cannot be had here.
+# Runs cargo from Debian's Rust packages, as a fresh machine would: packaging/debian-rust.sh check --package systole
+# The toolchain and its output stay in the target directory, so this needs no root. Exits with 69 if that Rust is unavailable.
 set -eu
 cd "$(dirname "$0")/.."
 . packaging/apt.sh
@@ -14,7 +13,7 @@ if [ ! -e "$place/unpacked" ]; then
     ask() { LC_ALL=C "$@" -c "$place/apt/conf"; }
     version=$(ask apt-cache policy cargo-web | sed -n 's/^ *Candidate: \([0-9]\)/\1/p')
     if ! printf '%s\n%s\n' "$wanted" "${version:-0}" | sort -V -C; then
-        echo "debian-rust: the package cargo-web is ${version:-not to be had}, and $wanted or newer is needed" >&2
+        echo "debian-rust: Rust $wanted or newer is needed, but the package cargo-web is ${version:-not available}" >&2
         exit 69
     fi
     # All of Rust, even where it is installed: cargo looks for the source of the standard library beside the compiler.

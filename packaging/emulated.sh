@@ -1,6 +1,7 @@
 #!/bin/sh
-# Runs a command for which programs of arm64 and armhf start like native ones. The emulators are registered in a user namespace of its
-# own, so this machine stays as it is. Needs root and Linux 6.7.
+# shellcheck source-path=SCRIPTDIR
+# Runs a command with binfmt emulation for arm64 and armhf. The emulators are registered in a new user namespace, so the host is
+# not changed. Needs root and Linux 6.7.
 set -eu
 qemu=$(realpath -m "${CARGO_TARGET_DIR:-$(dirname "$0")/../target}")/qemu
 
@@ -15,12 +16,12 @@ fi
 
 if [ ! -e "$qemu/unpacked" ]; then
     . "$(dirname "$0")/apt.sh"
-    # That of Debian 12 cannot start threads.
+    # The QEMU of Debian 12 cannot start threads.
     fetch_lists "$qemu" trixie "$(dpkg --print-architecture)"
     unpack "$qemu" qemu-user
 fi
 
-# All users keep their numbers. Only a process outside the namespace may say so, so another one holds it open meanwhile.
+# Map all user IDs to themselves. Only a process outside the namespace may write that map, so a helper process keeps it open.
 unshare --user sleep 60 &
 holder=$!
 while [ "$(readlink "/proc/$holder/ns/user")" = "$(readlink /proc/self/ns/user)" ]; do sleep 0.05; done

@@ -1,27 +1,26 @@
 #!/bin/sh
 # Installs or upgrades Systole from the files beside this script. `install.sh uninstall` removes it. BusyBox is enough.
-# Variables: PREFIX (/usr/local), UNITDIR (PREFIX/lib/systemd/system), DESTDIR (a tree that is being made: nothing of this
-# machine is touched).
+# Variables: PREFIX (/usr/local), UNITDIR (PREFIX/lib/systemd/system), DESTDIR (a staging directory; the system is not changed).
 set -eu
 umask 022
 refuse() { echo "install: $*" >&2; exit 1; }
 case "$*" in '' | install | uninstall) ;; *) echo "usage: [PREFIX=/usr/local] $0 [uninstall]" >&2; exit 2 ;; esac
 case ${DESTDIR:=} in '' | /*) ;; *) DESTDIR=$PWD/$DESTDIR ;; esac
 PREFIX=${PREFIX:-/usr/local}
-# It is written into units and scripts.
+# PREFIX is written unquoted into units and scripts.
 case $PREFIX in [!/]* | *[!A-Za-z0-9/._+-]*) refuse "PREFIX must be an absolute path of letters, digits and ._+-, not $PREFIX" ;; esac
 PREFIX=${PREFIX%/}
 UNITDIR=${UNITDIR:-$PREFIX/lib/systemd/system}
 if [ -z "$DESTDIR" ] && [ "$(id -u)" -ne 0 ]; then
     command -v sudo >/dev/null || refuse "run this as root"
-    echo "install: this needs root; sudo is used" >&2
+    echo "install: root is required; using sudo" >&2
     exec sudo PREFIX="$PREFIX/" UNITDIR="$UNITDIR" sh "$0" "$@"
 fi
 cd "$(dirname "$0")"
-# What was installed, with a slash behind each directory that was made for it. Any version can uninstall by this list.
+# The list of installed paths, by which any version can uninstall. Directories that were created end with a slash.
 list=$DESTDIR$PREFIX/share/systole/installed
 
-hook() { [ -n "$DESTDIR" ] || sh "$@"; }
+hook() { [ -n "$DESTDIR" ] || SYSTOLE_PREFIX=$PREFIX sh "$@"; }
 take_away() { # reads paths; those in a directory sort before it
     LC_ALL=C sort -r | while read -r path; do
         case $path in
@@ -32,11 +31,11 @@ take_away() { # reads paths; those in a directory sort before it
 }
 
 if [ "$*" = uninstall ]; then
-    [ -e "$list" ] || refuse "nothing is installed below $DESTDIR$PREFIX"
+    [ -e "$list" ] || refuse "Systole is not installed in $DESTDIR$PREFIX"
     hook hooks/prerm remove
     { cat "$list"; echo "$PREFIX/share/systole/installed"; echo "$PREFIX/share/systole/"; } | take_away
     hook hooks/postrm remove
-    echo "install: removed; the configuration in /etc/ha.d and the state in /var/lib/heartbeat stay"
+    echo "install: Systole is removed; the configuration in /etc/ha.d and the state in /var/lib/heartbeat were kept"
     exit
 fi
 
@@ -55,14 +54,14 @@ make_above() { # PATH
     [ -d "$DESTDIR${1%/*}/" ] || { make_above "${1%/*}"; mkdir "$DESTDIR${1%/*}"; echo "${1%/*}/" >>"$list"; }
 }
 
-[ -e usr/bin/systole ] || refuse "there is no program beside this script; in the source tree, use: make install"
+[ -e usr/bin/systole ] || refuse "cannot find usr/bin/systole beside this script; in the source tree, use: make install"
 mkdir -p "${list%/*}"
 new=$DESTDIR$PREFIX/share/systole/systole
 trap 'rm -f "$new"' EXIT
 trap 'exit 1' HUP INT TERM
-# It is tried at its destination, because /tmp may forbid programs.
+# Test the program at its destination, because /tmp may be mounted noexec.
 cp usr/bin/systole "$new"
-[ -n "$DESTDIR" ] || "$new" --version 2>/dev/null || refuse "this program does not run here: take the archive for $(uname -m)"
+[ -n "$DESTDIR" ] || "$new" --version 2>/dev/null || refuse "the program cannot run on this machine; use the archive for $(uname -m)"
 rm "$new"
 
 # A first installation that failed half-way is still the first when it is repeated, and enables the node.
@@ -70,6 +69,7 @@ unfinished=$PREFIX/share/systole/unfinished
 [ -s "$list" ] || echo "$unfinished" >"$list"
 if grep -qxF "$unfinished" "$list"; then before=; else before=yes; fi
 paths=
+# shellcheck disable=SC2044 # the bundle's file names have no spaces
 for file in $(find usr etc ! -type d); do
     path=$(place "$file")
     [ -n "$path" ] || continue
@@ -78,7 +78,7 @@ for file in $(find usr etc ! -type d); do
 "
     # Noted first, so that an installation that fails half-way can be uninstalled.
     echo "$path" >>"$list"
-    # A running program is never written into: the new one takes its name.
+    # Replace files by renaming, because a running program must not be overwritten.
     new=$DESTDIR$path.new
     cp -P "$file" "$new"
     [ -L "$new" ] || chmod u=rwX,go=rX "$new"
@@ -87,7 +87,7 @@ for file in $(find usr etc ! -type d); do
     esac
     mv -f "$new" "$DESTDIR$path"
 done
-# What only the version before had.
+# Remove the files that only the previous version had.
 grep -v '/$' "$list" | grep -vxF "${paths%?}" | take_away
 hook hooks/postinst configure ${before:+upgrade}
 directories=$(grep '/$' "$list" || true)
@@ -95,8 +95,5 @@ echo "$paths$directories" | grep . >"$list"
 
 [ -z "$DESTDIR" ] || exit 0
 if [ -n "$before" ]; then
-    echo "install: upgraded; a running node changes to the new program, and moves nothing, with: systole restart"
-else
-    if command -v openrc-run >/dev/null; then start='rc-service systoled start'; else start='systemctl start systoled'; fi
-    echo "install: write the three files into /etc/ha.d, let \`systole check\` read them, then: $start"
+    echo "install: Systole is upgraded; to load the new version without moving any service, run: systole restart"
 fi

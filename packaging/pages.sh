@@ -1,13 +1,13 @@
 #!/bin/sh
-# Copies a page, and every file of this repository that can be reached from it by links, into a directory; their places to
-# each other stay, so the links do too. Arguments: the directory, the pages.
+# Copies pages, and every file that they link to directly or indirectly, into a directory. Relative paths are kept, so the links
+# keep working. Arguments: the directory, then the pages.
 set -eu
 target=$1
 shift
 cd "$(dirname "$0")/.."
 list=$(mktemp)
 trap 'rm -f "$list"' EXIT
-# What a file links to, by its path from here; nothing for what is no page.
+# Prints the link targets of a Markdown file, relative to the repository's root.
 links() {
     case $1 in *.md) ;; *) return 0 ;; esac
     grep -oE '\]\([^)# ]+' "$1" | sed 's/^](//' | grep -vE '^[a-z]+:' | while read -r link; do
@@ -16,9 +16,10 @@ links() {
 }
 printf '%s\n' "$@" >"$list"
 # The list grows while it is read.
+# shellcheck disable=SC2094
 while read -r page; do
     if [ ! -f "$page" ]; then
-        echo "pages: $page is linked to and is no file of this repository" >&2
+        echo "pages: broken link: $page does not exist" >&2
         exit 1
     fi
     install -D -m 644 "$page" "$target/$page"

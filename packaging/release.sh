@@ -6,7 +6,7 @@ target=${CARGO_TARGET_DIR:-target}
 version=$(packaging/version.sh)
 export SYSTOLE_VERSION="$version"
 
-# Both are found out before the build, which takes long.
+# Check the version and the key before the long build.
 if dpkg --compare-versions "$version" le 0.1.0; then
     echo "release: $version would not replace the 0.1.0+DATE that is installed on machines; choose a higher tag" >&2
     exit 1
@@ -21,7 +21,7 @@ packaging/static.sh amd64,arm64,armhf build --release --package systole --packag
 packaging/licences.sh
 packaging/rust.sh xtask manual "$(program "$(dpkg --print-architecture)")"
 
-# A release that fails leaves the one before as it was.
+# A failed build must leave the previous release intact.
 new=$target/dist.new
 rm -rf "$new"
 packaging/pack.sh "$(program amd64)" "$version" amd64 "$new" deb rpm tar
@@ -33,4 +33,4 @@ mv "$new" "$target/dist"
 
 stat -c '%9s %n' "$target"/static/*/release/systole "$target"/dist/systole[-_]*
 echo "release: $version is in $target/dist"
-[ -n "${KEY:-}" ] || echo "release: it is not signed, so apt and dnf refuse it as a source; to sign it: make release KEY=you@example.org"
+[ -n "${KEY:-}" ] || echo "release: the packages are unsigned, so apt and dnf reject the repository; to sign them: make release KEY=you@example.org"

@@ -11,7 +11,7 @@ tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 trap 'exit 1' HUP INT TERM
 git archive "$1" | tar x -C "$tree"
-# Neither its own build, nor its manual, nor its tests. The script of the first version does not read SYSTOLE_PROGRAM.
+# Skip that commit's build, man pages and tests. The script of 0.1.0 ignores SYSTOLE_PROGRAM.
 sed -i "/^cargo build /d; s|^program=.*/release/systole$|program=$program|; /xtask manual/d; /test-deb\.sh\|test-install\.sh/d" \
     "$tree/packaging/build-deb.sh"
 # Without the manual there are no completions to move.

@@ -1,17 +1,18 @@
 #!/bin/sh
-# Runs `cargo` with the arguments given, of the first toolchain here that is new enough for this workspace: in the path, the
-# user's own, Debian's, installed or beside an older one (debian-rust.sh). Exit status 127: there is none.
+# Runs `cargo` from the first toolchain that is new enough for this workspace. Searches PATH, ~/.cargo/bin, /usr/bin, and the one
+# that debian-rust.sh has unpacked. Exits with 127 if there is none.
 set -eu
 
 wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$(dirname "$0")/../Cargo.toml")
-# On a terminal cargo has a bar. Elsewhere it is silent for as long as one crate takes: what is being compiled is told instead.
+# Prints the crates being compiled. Without a terminal cargo has no progress bar, and is silent during a long compilation.
 tell() {
-    # Nothing else of the caller's is kept open, or who reads cargo's output would wait for this, too.
+    # Close the caller's standard output, or a reader of cargo's output would wait for this loop too.
     exec 3>&2 >/dev/null 2>&1
     while sleep 3; do
-        # Cargo has ended, whether or not somebody has collected it.
+        # Stop when cargo has exited, even if it has not been reaped yet.
         case "$(readlink "/proc/$$/exe")" in */cargo) ;; *) return ;; esac
         names=
+        # shellcheck disable=SC2013 # the process IDs are words on one line
         for child in $(cat /proc/$$/task/*/children); do
             name=$(tr '\0' '\n' <"/proc/$child/cmdline" | sed -n '/^--crate-name$/{n;p;}')
             names="$names${name:+ $name}"
@@ -25,7 +26,7 @@ IFS=:
 for directory in $PATH ${HOME:+"$HOME/.cargo/bin"} /usr/bin; do
     case "$seen" in *":$directory:"*) continue ;; esac
     seen=$seen$directory:
-    [ -x "$directory/cargo" ] && [ -x "$directory/rustc" ] || continue
+    if [ ! -x "$directory/cargo" ] || [ ! -x "$directory/rustc" ]; then continue; fi
     version=$("$directory/rustc" --version 2>/dev/null | cut -d ' ' -f 2)
     if printf '%s\n%s\n' "$wanted" "${version:-0}" | sort -V -C; then
         unset IFS
@@ -33,13 +34,13 @@ for directory in $PATH ${HOME:+"$HOME/.cargo/bin"} /usr/bin; do
         # First in the path: cargo looks for rustc there.
         PATH=$directory:$PATH exec "$directory/cargo" "$@"
     fi
-    echo "rust: $directory/rustc is passed over: ${version:-it does not run}, and $wanted or newer is needed" >&2
+    echo "rust: skipping $directory/rustc (${version:-does not run}): version $wanted or newer is needed" >&2
 done
 unset IFS
 beside=${CARGO_TARGET_DIR:-$(dirname "$0")/../target}/debian-rust
 case "$seen" in
-*/debian-rust/usr/bin:*) ;; # It comes from there, and does not run.
+*/debian-rust/usr/bin:*) ;; # Called by debian-rust.sh, whose toolchain does not run.
 *) [ ! -e "$beside/unpacked" ] || exec "$(dirname "$0")/debian-rust.sh" "$@" ;;
 esac
-echo "rust: there is no Rust $wanted or newer here: packaging/setup-test.sh installs Debian's, https://rustup.rs has it for all" >&2
+echo "rust: Rust $wanted or newer was not found; install it with packaging/setup-test.sh, or from https://rustup.rs" >&2
 exit 127

@@ -2,8 +2,8 @@
 # Installs the Debian packages that the quick tests (no argument), the full tier (`test-full`), the demo (`demo`), fuzzing (`fuzz`),
 # the comparison with other products (`failover`), a package (`deb`), a release (`release`), its tests (`test-release`) or the lints
 # for scripts (`shellcheck`) need.
-# Starts no service, now or at the next boot:
-# a policy-rc.d that says no stands while apt works, and whatever stood there before stands there again afterwards.
+# Starts no service, now or at the next boot. A temporary policy-rc.d forbids starts while apt runs, and the previous one is
+# restored afterwards.
 set -eu
 
 packages="apache2 bash iproute2 util-linux"
@@ -12,13 +12,13 @@ case "${1:-}" in
 '') packages="$packages $quick" ;;
 test-full)
     packages="$packages $quick chromium chromium-driver prometheus"
-    # Proxies before the page, and the font of a phone for its pictures.
+    # Reverse proxies for the status page, and a phone's font for its screenshots.
     packages="$packages caddy fonts-roboto-unhinted nginx"
-    # Services that sites bring, and what they are watched by.
+    # Typical managed services, and monitoring tools.
     packages="$packages etcd-client etcd-server haproxy mariadb-server patroni postgresql redis-server"
-    # Disks that fill up and forget, for PostgreSQL.
+    # Tools to simulate full disks and lost writes for PostgreSQL.
     packages="$packages e2fsprogs mount"
-    # Fences, and a simulated board behind them.
+    # Fence agents, and a simulated BMC.
     packages="$packages cluster-glue fence-agents ipmitool openipmi openssl"
     # Witnesses: a directory behind SSH, and mounts with and without a cache.
     packages="$packages dropbear-bin fuse3 openssh-client openssh-server rclone sshfs"
@@ -39,12 +39,12 @@ here=$(dirname "$0")
 has() { dpkg-query -W -f '${db:Status-Status}\n' "$1" 2>/dev/null | grep -qx installed; }
 missing=
 for package in $packages; do has "$package" || missing="$missing $package"; done
-# `rust` is no package: which one has it is known when the lists are here.
+# `rust` is a placeholder. The real package is chosen once the package lists are available.
 if [ "${1:-}" = install ]; then
     shift
     missing=" $*"
 elif ! "$here/rust.sh" --version >/dev/null 2>&1; then
-    # Debian's newer Rust takes the place of an older one. Where somebody has installed that, it is only laid beside it.
+    # Debian's newer Rust package replaces the older one. If that is installed, only unpack the newer one beside it.
     if has rustc || has cargo; then "$here/debian-rust.sh" --version; else missing="$missing rust"; fi
 elif ! command -v cc >/dev/null; then
     missing="$missing gcc libc6-dev"
@@ -62,7 +62,7 @@ if [ "$(id -u)" -ne 0 ]; then
     exit 1
 fi
 if ! command -v apt-get >/dev/null; then
-    echo "setup: missing, and there is no apt-get here to install them:$missing" >&2
+    echo "setup: apt-get is not available; install the equivalents of these Debian packages:$missing" >&2
     exit 1
 fi
 
@@ -73,8 +73,8 @@ put_back() {
     rm -f "$policy"
     if [ -e "$aside" ] || [ -L "$aside" ]; then mv "$aside" "$policy"; fi
 }
-# Debian has a new service start at each boot: without this, the demo would leave a web server on port 80
-# for good. A service that was here before is not touched.
+# Debian enables newly installed services, so the demo would leave a web server on port 80. Disable those, but leave services that
+# were installed before.
 is_here() { [ -e "/lib/systemd/system/$1.service" ]; }
 new=
 for service in apache2 caddy corosync corosync-qdevice corosync-qnetd etcd haproxy heartbeat keepalived logd mariadb pacemaker patroni postgresql prometheus \
@@ -95,7 +95,7 @@ stay_off() {
 }
 trap 'put_back; stay_off' EXIT
 trap 'exit 1' HUP INT TERM
-# A run that was killed outright may have left our policy standing, and the machine's own aside: ours never counts.
+# A killed run may have left the temporary policy in place. Never mistake it for the machine's own.
 if grep -qs "$mark" "$policy"; then rm "$policy"; fi
 if [ -e "$policy" ] || [ -L "$policy" ]; then mv "$policy" "$aside"; fi
 printf '#!/bin/sh\n# %s\nexit 101\n' "$mark" >"$policy"
@@ -107,7 +107,7 @@ apt="apt-get -q -o DPkg::Lock::Timeout=300"
 # shellcheck disable=SC2086 # words on purpose
 $apt update || echo "setup: apt-get update failed; trying with the lists that are here" >&2
 
-# Debian keeps a newer Rust beside its own, to build browsers with: the first that is new enough.
+# Debian also packages a newer Rust for building browsers. Take the first package that is new enough.
 case " $missing " in *' rust '*)
     wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$here/../Cargo.toml")
     found=
@@ -122,6 +122,6 @@ case " $missing " in *' rust '*)
     missing="${missing% rust} $found"
     ;;
 esac
-# Nothing that somebody installed is removed behind their back.
+# Never remove an installed package.
 # shellcheck disable=SC2086
 $apt install -y --no-install-recommends --no-remove $missing

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Runs cargo for static programs, linked with musl: packaging/static.sh arm64,armhf build --release --package systole
-# What it builds is in target/static/ARCHITECTURE. It needs no rights and no cross compiler. Exit status 69: this is no Debian.
+# The output is in target/static/ARCHITECTURE. Needs neither root nor a cross compiler. Exits with 69 on systems other than
+# Debian.
 set -eu
 [ $# -ge 2 ] || { echo "usage: $0 ARCHITECTURE,... COMMAND [ARGUMENT...]" >&2; exit 2; }
 cd "$(dirname "$0")/.."
@@ -16,7 +17,7 @@ for architecture in $architectures; do
     amd64) triple=x86_64-unknown-linux-musl ;;
     arm64) triple=aarch64-unknown-linux-musl ;;
     armhf) triple=armv7-unknown-linux-musleabihf ;;
-    *) echo "static: $architecture is none of amd64, arm64 and armhf" >&2; exit 2 ;;
+    *) echo "static: unknown architecture $architecture; use amd64, arm64 or armhf" >&2; exit 2 ;;
     esac
     musl=$target/musl/$architecture
     if [ "$command" != check ] && [ ! -e "$musl/link" ]; then
@@ -36,7 +37,7 @@ for architecture in $architectures; do
     ln -sfn "../debian-rust/target/$triple" "$target/static/$architecture"
 done
 
-# It would replace the flags above.
+# Flags from the environment would override those above.
 unset RUSTFLAGS
 # Debian has the standard library for musl only as source, and cargo's option to build it is not stable yet.
 RUSTC_BOOTSTRAP=1 exec packaging/debian-rust.sh "$command" --locked -Zbuild-std=std,panic_abort "$@"

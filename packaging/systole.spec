@@ -8,7 +8,7 @@
 Name: systole
 Version: %{number}
 Release: 1
-Summary: High availability for two servers from three small files
+Summary: IP address and service failover for a pair of servers
 License: Apache-2.0 OR MIT
 AutoReqProv: no
 Requires(post): /usr/sbin/groupadd, coreutils, findutils, grep

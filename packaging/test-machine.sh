@@ -1,6 +1,6 @@
 #!/bin/sh
-# For test-release.sh: boots ROOT, and types the lines of docs/packages.md for TOOL against a web server in it. The older release is
-# installed and started, the newer one replaces it while the service address stays, and then it is removed.
+# Used by test-release.sh. Boots ROOT, and runs the commands of docs/repository.md for TOOL against a web server inside it.
+# Installs and starts the older release, upgrades to the newer one without losing the service address, and removes it.
 set -eu
 [ $# -eq 4 ] || { echo "usage: $0 ROOT apt|dnf|zypper|tar ARCHITECTURE RELEASES.tar" >&2; exit 2; }
 cd "$(dirname "$0")/.."
@@ -15,7 +15,7 @@ else
 fi
 . packaging/boot.sh
 
-# The tools say yes to every question, and take this machine for one of the architecture.
+# Make the package managers non-interactive, and have them assume the architecture under test.
 machine=$(echo "$architecture" | sed 's/amd64/x86_64/; s/arm64/aarch64/; s/armhf/armv7l/')
 typed() {
     inside sh -euc "site=http://127.0.0.1:8080/systole
@@ -24,7 +24,7 @@ typed() {
         cd \$(mktemp -d)
         $1"
 }
-lines() { sed -n "/^\`\`\`sh $1\$/,/^\`\`\`/{/^\`/!p}" docs/packages.md | grep . || echo false; }
+lines() { sed -n "/^\`\`\`sh $1\$/,/^\`\`\`/{/^\`/!p}" docs/repository.md docs/packages.md | grep . || echo false; }
 holds() { inside ip address show eth0 | grep -q 192.168.1.236; }
 # qemu-user refuses socket options that a link needs, so an emulated node is isolated and takes no address.
 emulated() { [ "$architecture" != amd64 ]; }
@@ -32,6 +32,7 @@ serves() { if emulated; then inside cl_status nodestatus throwaway | grep -q act
 was_deleted() { grep -q 'Deleted.*192.168.1.236' "$work/addresses"; }
 heart() { inside heartbeat -s | sed -n 's/.*pid \([0-9]*\).*/\1/p'; }
 # An upgrade by rpm or dpkg makes a new file, even of the same bytes.
+# shellcheck disable=SC2016 # expanded by the inner shell
 program() { typed 'ls -i $(command -v systole)'; }
 
 typed 'ip link set lo up; mkdir -p /srv; tar -C /srv -xf /releases.tar; ln -s old /srv/systole; busybox httpd -p 127.0.0.1:8080 -h /srv'
@@ -59,7 +60,8 @@ case $tool in dnf | zypper)
     ;;
 esac
 
-typed "$install" || fail "the lines of the manual do not install it"
+typed "$install" >"$work/output" 2>&1 || fail "the manual's installation commands failed: $(cat "$work/output")"
+grep -F "$start" "$work/output" || fail "the first installation does not print the next commands: $(cat "$work/output")"
 inside test -L "$enabled" || fail "the node is not enabled"
 inside grep '^haclient:' /etc/group || fail "there is no group haclient"
 if typed "$start"; then fail "a start without a configuration reports success"; fi

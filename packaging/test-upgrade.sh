@@ -1,8 +1,7 @@
 #!/bin/sh
-# What runs and what people decided outlives the change from an earlier package to today's: under a systemd of its own a node serves
-# a page, the new package is installed, `systole restart` starts the new program, and a client that never rests is not refused once.
-# Then the same with other files, changed units, and units that somebody switched off. Needs root. Arguments: the new package, then
-# each earlier one.
+# Tests the upgrade from earlier packages under a temporary systemd. While a client sends continuous requests, the new package is
+# installed and `systole restart` runs; no request may fail. Custom configuration directories, edited units and disabled units
+# must survive too. Needs root. Arguments: the new package, then each earlier one.
 set -eu
 [ $# -ge 2 ] || { echo "usage: $0 NEW.deb OLD.deb..." >&2; exit 2; }
 new=$(realpath "$1")
@@ -15,33 +14,34 @@ old=$(realpath "$1")
 cd "$(dirname "$0")/.."
 package=$new
 binds="/old.deb $old"
-test=test-upgrade
+test='test-upgrade'
 . packaging/boot.sh
 
 usual='throwaway IPaddr2::192.168.1.236/24/eth0 apache2'
 page() { inside curl --silent --fail --max-time 2 --output /dev/null http://192.168.1.236/; }
-# Exit status 1: it serves, and something else is amiss: there is no other machine here.
+# Exit status 1 (degraded) is expected, because the node has no peer.
 serves() { inside systole status >"$work/status" 2>&1 || [ $? -eq 1 ]; }
 upgrade() {
     node=$(state MainPID)
     inside dpkg -i /package.deb >"$work/dpkg" 2>&1 || fail "the new package does not follow the old one: $(cat "$work/dpkg")"
     [ "$(state MainPID)" = "$node" ] || fail "the installation disturbed the node"
 }
-# The machine as it was before any package.
-anew() {
+# Resets the machine, then installs and configures the old package.
+install_old() {
     inside systemctl stop systoled >/dev/null 2>&1 || true
     inside dpkg -P systole >/dev/null 2>&1 || fail "systole cannot be purged"
     inside rm -rf /etc/ha.d /etc/heartbeat /srv/ha /etc/systemd/system/systoled.service /etc/systemd/system/systoled.service.d/own.conf
     inside systemctl daemon-reload
     inside dpkg -i /old.deb >/dev/null 2>&1 || fail "the old package cannot be installed"
-    set_up "${1:-$usual}"
+    set_up "$usual"
 }
 
 inside dpkg --force-conflicts -P heartbeat >/dev/null 2>&1 || true
-anew
+install_old
 inside systemctl enable --now systoled || fail "the old node does not start"
 comes page || fail "the old node serves no page"
-# One request after the other until it is told to stop; a line for each that was not answered, one in the end.
+# The client sends requests until /run/enough exists. It prints a line for each failure, and the total.
+# shellcheck disable=SC2016 # expanded by the inner shell
 inside sh -c 'n=0
     while [ ! -e /run/enough ]; do
         curl --silent --fail --max-time 2 --output /dev/null http://192.168.1.236/ || echo "refused: request $n"
@@ -57,8 +57,8 @@ inside heartbeat -r || fail "heartbeat -r: between upgrade and restart nothing h
 inside systole restart || fail "systole restart failed"
 comes serves || fail "after the restart: $(cat "$work/status")"
 [ "$(state MainPID)" != "$node" ] || fail "the old program still runs"
-if grep 'still runs here' "$work/status"; then fail "it says so of the new program too"; fi
-# Long enough for the addresses to end if nobody renewed them.
+if grep 'still runs here' "$work/status"; then fail "status still reports an old daemon after the restart"; fi
+# Wait long enough for the addresses to expire if they were not renewed.
 sleep 15
 inside touch /run/enough
 wait "$client"
@@ -68,15 +68,15 @@ grep -q 'asked [1-9][0-9]' "$work/client" || fail "the client hardly asked"
 [ "$(inside cat /run/apache2/apache2.pid)" = "$apache" ] || fail "Apache was started again"
 [ "$(inside systemctl is-enabled systoled)" = enabled ] || fail "after the upgrade the unit is not enabled"
 
-# A file that is spoilt after it was accepted: the node is there after the next boot.
+# With a broken ha.cf, the daemon must start from the last good configuration.
 inside sed -i 's/^node .*/nod throwaway other/' /etc/ha.d/ha.cf
 inside systemctl restart systoled || fail "with a spoilt file the node stays down"
 comes page || fail "with a spoilt file it serves no page"
 inside systole status | grep -q 'line 3 of /etc/ha.d/ha.cf' || fail "nobody is told which line is wrong: $(inside systole status)"
 
-# What people decided about the unit.
+# A disabled or masked unit must stay so.
 for decision in disable mask; do
-    anew
+    install_old
     inside systemctl enable systoled
     inside systemctl "$decision" systoled
     was=$(inside systemctl is-enabled systoled || true)
@@ -87,9 +87,9 @@ for decision in disable mask; do
     inside systemctl unmask systoled 2>/dev/null || true
 done
 
-# Their own units: a line more, and a copy of the whole; the files lie elsewhere.
+# Use another configuration directory, once through a drop-in and once through a copy of the unit.
 for change in line copy; do
-    anew
+    install_old
     inside mv /etc/ha.d /srv/ha
     inside sh -eu -s "$change" <<'OWN'
 start='ExecStart=/usr/sbin/systoled --log syslog --config-dir /srv/ha'
@@ -100,7 +100,7 @@ copy) sed "s|^ExecStart=.*|$start|; s|^ConditionPath.*||" /lib/systemd/system/sy
 esac
 systemctl daemon-reload
 OWN
-    # The package of today's predecessor has a condition that looks for files in the usual places.
+    # The unit of an old package has a condition that requires a file in /etc/ha.d.
     inside touch /etc/ha.d/ha.cf 2>/dev/null || inside sh -c 'mkdir -p /etc/ha.d; touch /etc/ha.d/ha.cf'
     inside systemctl start systoled || fail "$change: the old node does not start"
     comes page || fail "$change: the old node serves no page"
@@ -114,4 +114,4 @@ OWN
     comes page || fail "$change: the new node serves no page"
 done
 inside systemctl stop systoled || fail "the new node does not stop"
-echo "test-upgrade: ${new##*/} follows ${old##*/}, and nothing that ran or was decided was lost"
+echo "test-upgrade: the upgrade from ${old##*/} to ${new##*/} passed"

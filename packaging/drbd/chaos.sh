@@ -1,5 +1,6 @@
-# Sourced by test.sh: misfortunes by a seed. Each round has up to three, at odd moments. Then all is mended, and the pair has to
-# come back without a person. Every other round the next one does not wait for that.
+# shellcheck shell=bash disable=SC2016 # quoted commands are expanded in the guest
+# Sourced by test.sh. Injects up to three seeded random faults in each round, then repairs them. The pair must recover without an
+# operator. Every other round starts without waiting for that recovery.
 
 misfortunes=(power_cut power_cut both_lose_power cut_off lan replication serial stand_still witness daemon_killed disk_full move)
 

@@ -1,4 +1,6 @@
-# Sourced by test.sh: one function a story. Each begins with a settled pair, mends what it broke, and is judged by its caller.
+# shellcheck shell=bash disable=SC2016,SC2034,SC2154 # variables are shared with test.sh; quoted commands are expanded in the guest
+# Sourced by test.sh, with one function for each scenario. Each starts with a healthy pair and repairs what it broke. The caller
+# then checks the data.
 
 stories=(planned_move standby_cut_off only_the_serial_line no_right writer_cut_off power_cut_of_the_writer outdated_refuses
     loss_accepted old_line old_line_with_dopd)
@@ -6,7 +8,7 @@ stories=(planned_move standby_cut_off only_the_serial_line no_right writer_cut_o
 cut_off() { pull_serial; pull "$1" replication; pull "$1" lan; }
 bring_back() { plug "$1" lan; plug "$1" replication; plug_serial; }
 handler_ends() { await "the handler of $1 ends with $2" has_said "$1" "handler: $2"; }
-# On a starved guest hands may be started anew just then, and the move is refused.
+# Retry, because an overloaded guest may be restarting its hands process, and then refuses the switchover.
 hand_over() { await "$writer has handed over" on "$writer" 'systole standby --timeout 250'; }
 stands_at() { [ "$(count "$1")" = "$2" ] || fail "$1 has confirmed records without the right"; }
 
@@ -17,16 +19,16 @@ stop_daemons() {
     done
 }
 
-# As the manual tells it.
+# Sets the pair up as the manual describes.
 first_pair() {
     local script='/usr/lib/systole/resource.d/drbd r0'
     witness_on
     boot alpha beta
     must beta 'mkfs.ext4 -q /dev/vdb'
-    refuses beta 'echo no | systole copy setup' 'holds ext4'
-    must beta 'blkid /dev/vdb | grep ext4 && blkdiscard -zf /dev/vdb && systole copy setup'
+    refuses beta 'echo no | systole replica setup' 'holds ext4'
+    must beta 'blkid /dev/vdb | grep ext4 && blkdiscard -zf /dev/vdb && systole replica setup'
     refuses beta "$script start" 'is Inconsistent'
-    must alpha 'echo yes | systole copy setup && systole copy setup'
+    must alpha 'echo yes | systole replica setup && systole replica setup'
     must alpha 'drbdadm primary r0 && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary r0'
     must alpha "! $script check | grep ."
     must alpha "sed -i.good 's/fencing [a-z-]*;//' /etc/drbd.d/r0.res; $script check | grep 'disk { fencing' && drbdadm adjust r0"
@@ -112,7 +114,7 @@ outdated_refuses() {
     boot "$writer"
 }
 
-# The one story that loses records, so it also shows that the judge can see that.
+# The only scenario that loses records, so it also proves that the data check detects a loss.
 loss_accepted() {
     local old=$writer
     writer_dies_alone
@@ -129,7 +131,7 @@ loss_accepted() {
     cat "$work/kept" >"$work/$old.confirmed"
 }
 
-# Runs the rest with files of Heartbeat's time, changed further by LINE, and puts today's back.
+# Runs COMMAND with a Heartbeat-style configuration, further edited by the shell command LINE, then restores the usual one.
 with_old_files() { # LINE COMMAND...
     stop_daemons
     for node in alpha beta; do
@@ -149,7 +151,7 @@ move_and_cut() {
     await_writes "$standby"
     settle
     power_cut_of_the_writer
-    # Without dopd Systole knows no copy there, and DRBD's own unit brings it up.
+    # Without dopd, Systole does not manage the replica, so do what DRBD's own unit would.
     must "$writer" 'grep -q dopd /etc/ha.d/ha.cf || drbdadm up r0'
     settle
 }

@@ -1,4 +1,5 @@
-# Sourced by test.sh: waiting for what the guests do, and the judge. $writer and $standby name the nodes as `settle` found them.
+# shellcheck shell=bash disable=SC2034,SC2154 # variables are shared with test.sh
+# Sourced by test.sh. Waits for the guests, and checks their data. `settle` sets $writer (the primary) and $standby.
 
 note() {
     echo "$(date +%T) $*"
@@ -32,10 +33,10 @@ refuses() { # NODE LINE WORDS
 
 count() { wc -l <"$work/$1.confirmed"; }
 confirms_beyond() { [ "$(count "$1")" -gt "$2" ]; }
-# More than one, because one may have been on its way.
+# Waits for more than one record, because one may already have been in flight.
 await_writes() { await "$1 confirms records" confirms_beyond "$1" $(($(count "$1") + 3)); }
 
-# Whether its console has shown that since the last note.
+# Tests whether the guest's console has shown the text since the last `note`.
 has_said() { tac "$work/$1.console" | awk -v words="$2" '/test: / { over = 1 } !over && $0 ~ words { found = 1 } END { exit !found }'; }
 drbd_is() { patience=60 on "$1" "grep -q '$2' /proc/drbd"; }
 status_has() { patience=60 on "$1" 'systole status --json; true' | jq -e -n "input | $2" >/dev/null 2>&1; }
@@ -65,7 +66,7 @@ boot() { # NODE...
 # A line that a power cut has torn lacks its full stop, or has the next one glued to it.
 confirmed() { cat "$work"/*.confirmed | grep -aE '^[0-9]+ (alpha|beta) [0-9a-f]{8} \.$' | sort -u; }
 
-# Sets $total, $missing and $twice. The file is read from the disk, not from the cache of who wrote it.
+# Sets $total, $missing and $twice. Reads the file from the disk, bypassing the writer's cache.
 reckon() {
     confirmed >"$work/confirmed"
     must "$writer" 'dd if=/srv/records iflag=direct bs=1M status=none'

@@ -1,0 +1,45 @@
+# Runs .ci/run as root on Debian. The tests create namespaces, mounts and control groups, so the container is privileged.
+# A skipped test is a failure. If the default runner's kernel lacks a feature listed in docs/develop/testing.md, set the
+# repository variable CI_RUNNER to the label of a disposable runner that has it.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ${{ vars.CI_RUNNER || 'ubuntu-latest' }}
+    timeout-minutes: 180
+    container:
+      image: debian:12
+      options: --privileged --init --cgroupns=host --volume /dev:/dev
+    steps:
+      - name: Install Git and make
+        run: apt-get update && apt-get install --yes --no-install-recommends bzip2 ca-certificates curl git make
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build the released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - uses: dtolnay/rust-toolchain@master
+        with:
+          toolchain: "1.95"
+          components: clippy, rustfmt
+      - name: Install the test dependencies
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          make setup-test-full
+      - run: .ci/run
