@@ -1,7 +1,7 @@
-//! What is amiss in a status, worst first, and the exit status that follows.
-//! Not here: how it is shown.
+//! Derives the list of problems from a status, worst first, and the resulting exit status.
 
 pub mod detection;
+pub mod failover;
 pub mod found;
 mod group;
 pub mod maintenance;
@@ -11,49 +11,55 @@ pub mod stands;
 pub mod voices;
 
 use crate::exit;
-use crate::protocol::NOT_WATCHED;
-use crate::text::renamed;
 use crate::time::span;
 pub use group::{about, replica_state, shortcut, since, waiting};
 use systole_core::{NodeName, Status};
 use systole_sys::wait::wall_ms;
 
-// A test finds the sentences by these two names, and wants a row for each in docs/operate.md.
+// A test finds the messages by these macro names, and requires a row for each in docs/troubleshooting.md.
 macro_rules! down {
-    ($($text:tt)+) => { Trouble { code: $crate::exit::DOWN, text: format!($($text)+) } };
+    ($($text:tt)+) => { Trouble::new($crate::exit::DOWN, format!($($text)+)) };
 }
 macro_rules! degraded {
-    ($($text:tt)+) => { Trouble { code: $crate::exit::DEGRADED, text: format!($($text)+) } };
+    ($($text:tt)+) => { Trouble::new($crate::exit::DEGRADED, format!($($text)+)) };
 }
 use {degraded, down};
 
-/// Older answers mean that heart does not answer any more.
+/// A status of this age or older means that the heart process is not responding.
 pub const FRESH_MS: u64 = 2000;
 
-/// One thing that a person should know.
+/// A problem or remark to show to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trouble {
-    /// `exit::DEGRADED` or `exit::DOWN`.
+    /// `exit::DEGRADED`, `exit::DOWN`, or 0 for a remark.
     pub code: u8,
     pub text: String,
+    unmonitored: bool,
 }
 
 impl Trouble {
-    /// Something may be dead, and nobody would see it.
+    /// Creates a problem that causes the given exit status.
+    pub fn new(code: u8, text: String) -> Trouble {
+        Trouble { code, text, unmonitored: false }
+    }
+
+    /// Returns true if this reports an unmonitored service, which could fail unnoticed.
     pub fn is_doubt(&self) -> bool {
-        self.code == 0 && self.text.contains(NOT_WATCHED)
+        self.unmonitored
     }
 }
 
-/// Everything amiss, worst first.
+/// Returns all problems in the status of the heart process, worst first.
 pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     let mut all = Vec::new();
     if age_ms >= FRESH_MS {
-        all.push(degraded!("heart does not answer; this is what it knew {} ago", span(age_ms)));
+        all.push(degraded!("the daemon's heart process is not responding; this status is {} old", span(age_ms)));
     }
     all.extend(maintenance::trouble(status));
     if !status.hands {
-        all.push(degraded!("the process that runs the resources is not there; heart starts it again"));
+        all.push(degraded!(
+            "the daemon's hands process, which manages the services, is not running; it is restarted automatically"
+        ));
     }
     all.extend(group::of_groups(&status.groups, wall_ms().saturating_sub(age_ms)));
     all.extend(status.nodes.iter().filter(|node| !node.me).flat_map(node::of_node));
@@ -61,7 +67,7 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     for medium in status.media.iter().filter(|medium| !medium.open) {
         all.push(degraded!("link {} is not open: {}", medium.link, medium.detail));
     }
-    // Groups run on, but a dead switch can no longer be told from a dead peer.
+    // Groups keep running, but a failed switch can no longer be distinguished from a dead peer.
     for ping in status.pings.iter().filter(|ping| !ping.alive) {
         all.push(degraded!("ping node {} does not answer", ping.name));
     }
@@ -69,12 +75,12 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     all
 }
 
-/// The exit status of a list of troubles.
+/// Returns the exit status for a list of problems.
 pub fn worst(troubles: &[Trouble]) -> u8 {
     troubles.iter().map(|trouble| trouble.code).max().unwrap_or(0)
 }
 
-/// One word for an exit status.
+/// Returns the `verdict` value in JSON for an exit status.
 pub fn word(code: u8) -> &'static str {
     match code {
         0 => "fine",
@@ -83,21 +89,16 @@ pub fn word(code: u8) -> &'static str {
     }
 }
 
-/// The verdict for people.
+/// Returns the verdict shown in the first line of the status.
 pub fn headline(troubles: &[Trouble]) -> &'static str {
     match worst(troubles) {
-        0 if troubles.iter().any(Trouble::is_doubt) => "not everything is watched",
+        0 if troubles.iter().any(Trouble::is_doubt) => "not everything is monitored",
         0 => "everything is fine",
         code => word(code),
     }
 }
 
-/// A sentence that was made with the keys of groups, with their names.
-pub fn with_names(text: &str, status: &Status) -> String {
-    renamed(text, |word| status.groups.iter().find(|group| group.key == word).map_or(word, |group| group.label()))
-}
-
-/// `alpha and beta`
+/// Joins node names: `alpha and beta`.
 pub fn joined<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
     nodes.into_iter().map(NodeName::as_str).collect::<Vec<_>>().join(" and ")
 }

@@ -1,5 +1,4 @@
-//! `systole standby`, `takeover`, `move`, `cleanup`: asks, waits for the result, says it.
-//! Not here: what the words mean for the groups (systole-core).
+//! `systole standby`, `takeover`, `move` and `cleanup`: sends the request, waits, and prints the result.
 
 use super::client::{Client, ClientError, Look};
 use super::{output, terminal};
@@ -14,47 +13,49 @@ use std::time::Duration;
 use systole_core::{Ask, ClaimState, NodeName, Status, Which};
 use systole_sys::wait::wall_ms;
 
-/// An order that takes longer says what it waits for.
+/// After this delay, the command prints what it is waiting for.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What `standby` and `takeover` take.
+/// Arguments shared by `systole standby` and `systole takeover`.
 #[derive(Debug, Clone, Args)]
 pub struct WhichArgs {
-    /// Which groups: all; local (their home is this node); foreign (their home is another node); failback (as foreign)
+    /// The groups to move: all, local (this is their home node), foreign (they have another home node) or failback
+    /// (same as foreign)
     #[arg(value_enum, default_value_t = Word::All, hide_possible_values = true)]
     which: Word,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// What `takeover` takes.
+/// Arguments of `systole takeover`.
 #[derive(Debug, Clone, Args)]
 pub struct TakeoverArgs {
     #[command(flatten)]
     groups: WhichArgs,
-    /// You know that the other node is off: after a start, wait deadtime for it instead of initdead
+    /// Confirm that the peer is off. This overrides a lost quorum, and after a start waits only deadtime instead of
+    /// initdead. If the peer is still running, it can cause a split brain
     #[arg(long)]
     now: bool,
-    /// With --now: take a group although its copy here may lack writes that the other node has confirmed
+    /// With --now: promote the replica on this node even if it may lack committed writes
     #[arg(long, requires = "now")]
     accept_loss: bool,
 }
 
-/// What `move` takes.
+/// Arguments of `systole move`.
 #[derive(Debug, Clone, Args)]
 pub struct MoveArgs {
-    /// The group: its name (`#@ name=`), its address, a service that only its line has
+    /// The group's name (`#@ name=`), its service address, or a service unique to it
     group: String,
-    /// The node it shall run on
+    /// The node to move it to
     node: String,
     #[command(flatten)]
     wait: Wait,
 }
 
-/// What `cleanup` takes.
+/// Arguments of `systole cleanup`.
 #[derive(Debug, Clone, Args)]
 pub struct CleanupArgs {
-    /// The group: its name, its address, a service that only its line has [default: all]
+    /// A group's name, its service address, or a service unique to it [default: all groups]
     group: Option<String>,
     #[command(flatten)]
     wait: Wait,
@@ -62,12 +63,12 @@ pub struct CleanupArgs {
 
 #[derive(Debug, Clone, Copy, Args)]
 struct Wait {
-    /// How long to wait for the result, in seconds; the work goes on after that
+    /// How long to wait for the result; the operation continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
     timeout: u32,
 }
 
-/// The four words of `hb_standby` and `hb_takeover`.
+/// The group selectors of `hb_standby` and `hb_takeover`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Word {
     All,
@@ -98,9 +99,7 @@ pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths:
         (which, false) => act(Ask::Takeover { which: which.into() }, groups.wait, paths),
         (Word::All, true) if *accept_loss => act(Ask::AcceptLoss, groups.wait, paths),
         (Word::All, true) => act(Ask::TakeoverNow, groups.wait, paths),
-        (_, true) => {
-            output::fail(exit::REFUSED, "a node that is off leaves all groups to this one: systole takeover --now")
-        }
+        (_, true) => output::fail(exit::REFUSED, "--now always applies to all groups; run: systole takeover --now"),
     }
 }
 
@@ -109,7 +108,7 @@ pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
     match NodeName::new(&arguments.node) {
         Ok(node) => act(Ask::Move { group: arguments.group.clone(), node }, arguments.wait, paths),
         Err(error) => {
-            output::fail(exit::REFUSED, format!("'{}' is no node name: {error}", clean(&arguments.node, 200)))
+            output::fail(exit::REFUSED, format!("'{}' is not a valid node name: {error}", clean(&arguments.node, 200)))
         }
     }
 }
@@ -131,7 +130,7 @@ fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
         }
     };
     report(std::thread::scope(|scope| {
-        // The order matters more than the explanation, on a machine that has no room for a thread.
+        // If no thread can be created, the request still goes ahead without the explanation.
         let _ = std::thread::Builder::new().spawn_scoped(scope, explain);
         let answer = client.within(Duration::from_secs(wait.timeout.into())).ask(ask);
         drop(asking);
@@ -139,16 +138,16 @@ fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
     }))
 }
 
-/// What the groups wait for that this node wants and nobody holds.
+/// Explains the delay of groups that this node wants to start and that run nowhere.
 fn delay(status: &Status, hurried: bool) -> Option<String> {
     let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
     let (first, name) = (wanted.first()?, several(wanted.iter().map(|group| group.label())));
-    let Some(wait) = &first.waits else { return Some(format!("{name} waits: {}", first.why)) };
-    let shortcut = verdict::shortcut(wait).filter(|_| !hurried).map(|how| format!("; {how}"));
-    Some(format!("{name} waits: {}{}", verdict::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
+    let Some(wait) = &first.waits else { return Some(format!("{name} is waiting to start: {}", first.why)) };
+    let shortcut = if hurried { None } else { verdict::shortcut(wait).map(|how| format!("; {how}")) };
+    Some(format!("{name} is waiting to start: {}{}", verdict::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
 }
 
-/// Prints how an order has ended.
+/// Prints the result of a request and returns its exit status.
 pub fn report(answer: Result<String, ClientError>) -> ExitCode {
     match outcome(answer) {
         (0, said) => println!("{said}"),
@@ -157,13 +156,16 @@ pub fn report(answer: Result<String, ClientError>) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Exit status and sentence.
+/// Returns the exit status and the message for the result of a request.
 pub fn outcome(answer: Result<String, ClientError>) -> (u8, String) {
     match answer {
         Ok(said) => (0, said),
         Err(ClientError::Late { after }) => {
             let seconds = after.as_secs();
-            (exit::REFUSED, format!("no answer within {seconds} s; the work goes on, look with: systole status"))
+            (
+                exit::REFUSED,
+                format!("no result within {seconds} s; the operation continues. To follow it, run: systole status"),
+            )
         }
         Err(error @ ClientError::NoDaemon { .. }) => (exit::NO_DAEMON, error.to_string()),
         Err(error) => (exit::REFUSED, error.to_string()),

@@ -1,5 +1,5 @@
-//! What a restart of the daemon does to that which runs, said before it: the lines of haresources by which it runs, and those
-//! that the next daemon will read. Not here: what differs (systole-config), doing it (hands).
+//! Predicts which resources a daemon restart will start and stop, by comparing the running haresources with the one on
+//! disk.
 
 use crate::hands::executor::lines;
 use crate::machine::surroundings;
@@ -7,41 +7,42 @@ use crate::paths::Paths;
 use crate::state::accepted;
 use systole_config::{Changes, Group, Resource, Severity};
 
-/// What the next daemon will do at its start.
+/// The changes that the next daemon will apply when it starts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Work {
-    /// A sentence for each thing that is stopped or started.
+    /// One message for each resource that will be started or stopped.
     pub lines: Vec<String>,
-    /// The present keys of the groups with a service that is restarted where the group runs.
+    /// The current keys of the groups in which a running service will be restarted.
     pub interrupts: Vec<String>,
 }
 
+/// Returns the changes that a restart would apply.
 ///
 /// # Errors
-/// The next daemon would not start, and what runs here would lose its addresses.
-pub fn of_restart(paths: &Paths) -> Result<Work, String> {
+/// Fails if the configuration on disk has errors.
+pub fn of_restart(paths: &Paths) -> anyhow::Result<Work> {
     let (sources, around) = surroundings::gather(paths);
     let reading = systole_config::read(&sources, &around);
     let denied = around.my_uid != 0;
     match reading.configuration {
         Some(configuration) => Ok(between(lines::read(&paths.run_dir).as_deref(), &configuration.groups)),
         None if denied => {
-            let why = "what is started and stopped by that only root can say, who may read the keys (sudo)";
+            let why = "cannot list the changes, because only root can read authkeys; run this with sudo";
             Ok(Work { lines: vec![why.to_owned()], interrupts: Vec::new() })
         }
         None => {
             let first = reading.diagnostics.into_iter().find(|found| found.severity == Severity::Error);
             let first = first.map_or_else(String::new, |found| format!(" ({})", found.message));
-            Err(format!(
-                "refused: the files have errors, so systoled would not start again{first}; see systole check. It goes on by \
-                 those that it has accepted, which lie in {}",
+            Err(anyhow::anyhow!(
+                "refused: the configuration has errors{first}; see systole check. The daemon keeps running with \
+                 the last valid configuration, which is saved in {}",
                 accepted::directory(&paths.state_dir).display()
             ))
         }
     }
 }
 
-/// `before`: nothing where the lines by which things run are not known.
+/// Compares two versions of haresources. `before` is `None` if the running version is unknown.
 fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
     let (mut said, mut interrupts, known) = (Vec::new(), Vec::new(), before.is_some());
     let before = before.unwrap_or_default();
@@ -50,7 +51,7 @@ fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
         let key = &labels[&group.key];
         let Some(earlier) = group.earlier(before) else {
             if known {
-                said.push(format!("{key}: its line is new, and it is started where it belongs"));
+                said.push(format!("{key}: the group is new and will be started"));
             }
             continue;
         };
@@ -61,27 +62,32 @@ fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
             said.push(match &ended.again {
                 None => {
                     let stays = stays_for(&ended.resource, after, group);
-                    format!("{key}: {word} is not in its line any more, and is stopped where the group runs{stays}")
+                    format!("{key}: {word} was removed from the group and will be stopped{stays}")
                 }
-                Some(cause) => format!("{key}: {word} is restarted, as {cause}, which stands before it, has changed"),
+                Some(cause) => format!(
+                    "{key}: {word} will be restarted, because {cause}, which precedes it in the group, has changed"
+                ),
             });
         }
-        said.extend(changes.new.iter().map(|new| format!("{key}: {} is new, and is started", new.word)));
+        said.extend(changes.new.iter().map(|new| format!("{key}: {} is new and will be started", new.word)));
     }
     let dropped = lines::dropped(before, after);
     said.extend(dropped.iter().map(|old| {
         let stays: String = old.resources.iter().map(|resource| stays_for(resource, after, old)).collect();
-        format!("{}: its line is gone, and what runs of it here is stopped{stays}", old_labels[&old.key])
+        format!("{}: the group was removed and will be stopped if it runs here{stays}", old_labels[&old.key])
     }));
     Work { lines: said, interrupts }
 }
 
-/// A service that another group has too is stopped by the last one that is here.
+/// Returns a note if another group shares the service, because only the last group on the node stops it.
 fn stays_for(resource: &Resource, after: &[Group], but: &Group) -> String {
-    let identity = resource.identity().filter(|_| resource.is_for_many() && resource.address().is_none());
+    if !resource.is_for_many() || resource.address().is_some() {
+        return String::new();
+    }
+    let identity = resource.identity();
     let has = |group: &&Group| group.id != but.id && group.resources.iter().any(|other| other.identity() == identity);
     let other = identity.is_some().then(|| after.iter().find(has)).flatten();
     other.map_or_else(String::new, |other| {
-        format!("; {} runs on where {} does", resource.word, systole_config::labels(after)[&other.key])
+        format!("; {} keeps running as part of {}", resource.word, systole_config::labels(after)[&other.key])
     })
 }

@@ -1,5 +1,5 @@
-//! The client of the control socket: one question, one answer.
-//! Not here: what can be asked (queries), how the answer is shown.
+//! The client of the control socket: one request and one response per connection. See client/queries.rs for the
+//! requests.
 
 mod queries;
 
@@ -16,36 +16,37 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use systole_core::{Answer, Ask};
 
-/// No answer is longer: the last decisions about a thousand groups with their stages, and some.
+/// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const ANSWER_MAX: u64 = 64 << 20;
 
-/// Why there is no answer.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("no daemon answers at {}: systoled is not running on this machine ({error})\n  start it: systemctl start systoled, or: systoled", .socket.display())]
+    #[error("cannot connect to {}: systoled is not running on this machine ({error})\n  to start it, run: systemctl \
+         start systoled", .socket.display())]
     NoDaemon { socket: PathBuf, error: io::Error },
     #[error("{} may only be used by root and the members of group haclient: run this with sudo", .socket.display())]
     Forbidden { socket: PathBuf },
-    #[error("systoled runs, but does not answer within {} s: it is stopped, or the machine stands still", .after.as_secs())]
+    #[error("systoled is running but does not answer within {} s; it may be suspended, or the machine overloaded", .after.as_secs())]
     Late { after: Duration },
-    #[error("the daemon closed the connection before it answered; look into its log")]
+    #[error("the daemon closed the connection before it answered; check its log")]
     Closed,
-    #[error("the answer is not understood ({0}); are systole and systoled of one version?")]
+    #[error("invalid response from the daemon ({0}); check that systole and systoled have the same version")]
     Strange(String),
-    #[error("the connection failed: {0}")]
-    Io(#[from] io::Error),
+    #[error("the connection to the daemon failed: {0}")]
+    Io(io::Error),
     #[error("refused: {0}")]
     Refused(String),
-    /// Hands has no status to give. `silent`: heart does not answer it.
+    /// The hands process has no status. `silent` is true if the heart process is not responding.
     #[error("{why}")]
     NoStatus { why: String, silent: bool },
-    #[error("the daemon that runs here is of an earlier version, which does not know this request: systole restart")]
+    #[error("the running daemon is an earlier version that does not support this request; run: systole restart")]
     Outdated,
-    #[error("this machine is a witness, and no node: run this on one of those")]
+    #[error("this machine is a witness; run this command on a cluster node")]
     Witness(Vec<Witnessing>),
 }
 
-/// The daemon of this machine, as commands see it.
+/// A client of the local daemon.
 #[derive(Debug, Clone, Copy)]
 pub struct Client<'a> {
     paths: &'a Paths,
@@ -53,17 +54,20 @@ pub struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
+    /// Creates a client for the control socket in these directories.
     pub fn of(paths: &'a Paths) -> Self {
         Client { paths, within: None }
     }
 
-    /// With another timeout than the query's own.
+    /// Overrides the default timeout of the query.
     pub fn within(self, within: Duration) -> Self {
         Client { within: Some(within), ..self }
     }
 
+    /// Sends the query and waits for the response.
+    ///
     /// # Errors
-    /// No answer, or a refusal.
+    /// Fails if the daemon does not respond or refuses the request.
     pub fn ask<Q: Query>(self, query: Q) -> Result<Q::Answer, ClientError> {
         let question = Question { level: query.with_level(), wanted: query.wanted() };
         let of_status = matches!(question.wanted, Wanted::Ask(Ask::Status) | Wanted::Explain(_));
@@ -72,7 +76,7 @@ impl<'a> Client<'a> {
             return Err(ClientError::Witness(pairs));
         }
         let Answer::Refused { why } = &told.reply.answer else {
-            return Q::read(told).ok_or_else(|| ClientError::Strange("it answers another question".into()));
+            return Q::read(told).ok_or_else(|| ClientError::Strange("it does not match the request".into()));
         };
         Err(match clean(why, 4096) {
             why if why.starts_with(NOT_UNDERSTOOD) => ClientError::Outdated,
@@ -81,20 +85,22 @@ impl<'a> Client<'a> {
         })
     }
 
+    /// Checks that the daemon accepts connections.
+    ///
     /// # Errors
-    /// No daemon listens, or this user may not ask it.
+    /// Fails if no daemon is listening, or this user may not connect.
     pub fn reach(self) -> Result<(), ClientError> {
         connected(self.paths, Look::WITHIN).map(drop)
     }
 }
 
-/// Says one line and reads the answer to it.
+/// Sends one request line and reads the response.
 fn told(paths: &Paths, question: &Question, within: Duration) -> Result<Told, ClientError> {
     let mut line = serde_json::to_vec(question).map_err(|error| ClientError::Strange(error.to_string()))?;
     let begun = Instant::now();
     let mut stream = connected(paths, within)?;
     line.push(b'\n');
-    // A daemon that turns us away may close before it read this; its reason can still be read.
+    // A daemon that rejects the connection may close it before reading the request, but its response is still readable.
     let sent = stream.write_all(&line);
     match read_line(&stream, begun, within) {
         Err(ClientError::Closed) => sent.map_err(ClientError::Io).and(Err(ClientError::Closed)),
@@ -109,7 +115,7 @@ fn connected(paths: &Paths, within: Duration) -> Result<UnixStream, ClientError>
         io::ErrorKind::WouldBlock => ClientError::Late { after: within },
         io::ErrorKind::PermissionDenied => ClientError::Forbidden { socket },
         _ => {
-            // A boot passes over a node without files in silence: here somebody asks.
+            // An unconfigured node exits quietly at boot, so explain that here.
             let error = paths.nothing_written().map_or(error, |why| io::Error::new(io::ErrorKind::NotFound, why));
             ClientError::NoDaemon { socket, error }
         }
@@ -118,7 +124,7 @@ fn connected(paths: &Paths, within: Duration) -> Result<UnixStream, ClientError>
 
 fn connect(socket: &Path, within: Duration) -> io::Result<UnixStream> {
     let stream = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-    // The queue of a stopped daemon may be full, and waiting for a place in it has no end of its own.
+    // Without a timeout, `connect` blocks forever if the backlog of a suspended daemon is full.
     set_socket_timeout(&stream, Timeout::Send, Some(within))?;
     let address = SocketAddrUnix::new(socket)?;
     // With a timeout set, even a stop and continue of this process interrupts the call.
@@ -134,7 +140,7 @@ fn read_line(stream: &UnixStream, begun: Instant, within: Duration) -> Result<Ve
         if left.is_zero() {
             return Err(ClientError::Late { after: within });
         }
-        stream.set_read_timeout(Some(left))?;
+        stream.set_read_timeout(Some(left)).map_err(ClientError::Io)?;
         match reader.read_until(b'\n', &mut line) {
             Ok(_) if line.last() == Some(&b'\n') => return Ok(line),
             Ok(_) if reader.limit() == 0 => {
@@ -143,7 +149,7 @@ fn read_line(stream: &UnixStream, begun: Instant, within: Duration) -> Result<Ve
             Ok(_) => return Err(ClientError::Closed),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
             Err(error) if error.kind() == io::ErrorKind::ConnectionReset => return Err(ClientError::Closed),
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(ClientError::Io(error)),
         }
     }
 }
@@ -177,7 +183,7 @@ mod tests {
         let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
         rustix::net::bind(&socket, &SocketAddrUnix::new(paths.control()).unwrap()).unwrap();
         rustix::net::listen(&socket, 0).unwrap();
-        // The first is taken into the queue, and read by nobody; the others find no place in it.
+        // The first connection enters the backlog and is never accepted. The others find the backlog full.
         for _ in 0..3 {
             let got = Client::of(&paths).within(Duration::from_millis(50)).ask(Look);
             assert!(matches!(got, Err(ClientError::Late { .. })), "{got:?}");

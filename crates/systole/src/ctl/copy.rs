@@ -1,5 +1,4 @@
-//! `systole replica` (or `copy`), `systole outdate-peer`, and what the copy scripts add to `systole check`.
-//! Not here: what the scripts do (packaging/resource.d), the right (core).
+//! `systole replica`, `systole outdate-peer`, and the warnings that replica scripts add to `systole check`.
 
 mod rebuild;
 mod remove;
@@ -20,14 +19,15 @@ use std::time::Duration;
 use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, Group, Severity};
 use systole_core::{Ask, NodeName};
 
-/// DRBD's words for "the other node knows that it is outdated" and "it cannot go on". Its 5, "out of reach", is never said: with
-/// that both sides of a split would write.
+/// DRBD's handler exit statuses for "peer is outdated" and "peer was fenced". Status 5, "peer is unreachable", is never
+/// returned, because it would let both sides of a partition write.
 const OUTDATED: u8 = 4;
 const FENCED: u8 = 7;
-/// Longer than the daemon lets a handler wait.
+/// Longer than the daemon's own timeout for this request.
 const HANDLER_WITHIN: Duration = Duration::from_secs(600);
 const CHECK_WITHIN: Duration = Duration::from_secs(10);
 
+/// Arguments of `systole replica`.
 #[derive(Debug, Args)]
 pub struct CopyArgs {
     #[command(subcommand)]
@@ -36,19 +36,20 @@ pub struct CopyArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Set the witness up, and make this node's half of each copy in haresources: first on the home of its group, which has the data, then on the other
+    /// Set up the witness and replication on this node. Run it first on the group's home node, which has the data, then
+    /// on the peer
     Setup {
-        /// Its word in haresources [default: all]
+        /// The replica's resource in haresources [default: all]
         copy: Option<String>,
     },
     /// On the standby: replace its data with a new copy from the primary, and wait until it is in sync
     Rebuild {
-        /// Its word in haresources [default: the only one]
+        /// The replica's resource in haresources [default: the only one]
         copy: Option<String>,
     },
     /// Take the data out of Systole's control. Stop systoled on the standby, then on the primary, then run this on both
     Remove {
-        /// Its word in haresources [default: the only one]
+        /// The replica's resource in haresources [default: the only one]
         copy: Option<String>,
         /// The node that keeps the writable data, if the write grant does not name one
         #[arg(long, value_name = "NODE")]
@@ -58,33 +59,33 @@ enum Command {
 
 #[derive(Debug, thiserror::Error)]
 enum ReplicaError {
-    #[error("be root to set up or change a replica")]
+    #[error("only root can set up or change a replica; run this with sudo")]
     NotRoot,
-    #[error("the files have errors: systole check")]
+    #[error("the configuration has errors; run: systole check")]
     Files,
-    #[error("haresources has no copy{0}; for example: NODE postgresql-replica 192.168.1.237")]
+    #[error("haresources has no replica{0}; an example line is: NODE postgresql-replica 192.168.1.237")]
     NoReplica(String),
     #[error("haresources has several replicas; name one of them: {0}")]
     Ambiguous(String),
-    #[error("the script of {word} has no verb `{verb}`; use the tools of its service")]
+    #[error("the script of {word} does not support `{verb}`; use the service's own tools")]
     Unsupported { word: String, verb: &'static str },
     #[error("cannot run {program}: {error}")]
     Spawn { program: String, error: std::io::Error },
     #[error("{verb} of {word} failed, for the reason above")]
     Script { word: String, verb: &'static str },
-    #[error("{0}")]
-    Witness(String),
+    #[error("{0:#}")]
+    Witness(anyhow::Error),
     #[error(transparent)]
     Daemon(#[from] ClientError),
-    #[error("the running daemon does not know this replica: systole reload")]
+    #[error("the running daemon does not know this replica; run: systole reload")]
     NotLoaded,
     #[error("this node is the primary; run this on the standby, or switch over first: systole standby")]
     IsPrimary,
-    #[error("the peer does not run the group, so there is no primary to copy from: systole status")]
+    #[error("the peer does not run the group, so there is no primary to copy from; see systole status")]
     NoPrimary,
-    #[error("no replica is rebuilt during maintenance: systole maintenance off")]
+    #[error("cannot rebuild a replica during maintenance; first run: systole maintenance off")]
     Maintenance,
-    #[error("the rebuild does not succeed: {0}. The daemon keeps trying: systole status")]
+    #[error("the rebuild is failing: {0}. The daemon keeps trying; see systole status")]
     RebuildFails(String),
     #[error("systoled runs here; stop it on the standby, then on the primary: systemctl stop systoled")]
     DaemonRuns,
@@ -105,6 +106,7 @@ struct Replica<'a> {
     script: Verbs,
 }
 
+/// Runs `systole replica`.
 pub fn run(CopyArgs { command }: &CopyArgs, paths: &Paths) -> ExitCode {
     execute(command, paths).map_or_else(|error| output::fail(exit::REFUSED, error.to_string()), |()| ExitCode::SUCCESS)
 }
@@ -142,7 +144,8 @@ fn select<'a>(configuration: &'a Configuration, word: Option<&str>) -> Result<Ve
     Ok(replicas)
 }
 
-/// The one replica for a verb of protocol 2. Another script might report success for a verb that it does not know.
+/// Returns the single selected replica, if its script supports protocol 2. Other scripts might report success for an
+/// unknown verb.
 fn only<'a>(replicas: &'a [Replica<'a>], verb: &'static str) -> Result<&'a Replica<'a>, ReplicaError> {
     match replicas {
         [one] if scripts::has_protocol_2(&one.script.path) => Ok(one),
@@ -172,11 +175,11 @@ impl Replica<'_> {
         }
     }
 
-    /// The paragraphs that its `check` prints, as lines.
+    /// Runs the script's `check` verb and returns its output as paragraphs of lines.
     fn check(&self) -> Vec<Vec<String>> {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
         let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&Turn::default()));
-        // A script need not know this verb, and some say with their exit status that they have found something.
+        // The verb is optional, and some scripts exit with 1 when they find a problem.
         let ended = ended.ok().filter(|ended| matches!(ended.status.code(), Some(0 | 1)));
         let said = ended.map(|ended| ended.output.text()).unwrap_or_default();
         let lines = |paragraph: &str| -> Vec<String> {
@@ -187,9 +190,9 @@ impl Replica<'_> {
 }
 
 fn setup(replicas: &[Replica], configuration: &Configuration, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {
-    // First, so that a witness that does not work is found before the data are touched.
+    // Set up the witness first, so that a broken one is noticed before any data is touched.
     if configuration.witness.is_some() {
-        println!("{}", witness::set_up(paths).map_err(|error| ReplicaError::Witness(error.to_string()))?);
+        println!("{}", witness::set_up(paths).map_err(ReplicaError::Witness)?);
     }
     for replica in replicas {
         replica.run("setup", &[("HA_SECRET", secret)])?;
@@ -200,14 +203,14 @@ fn setup(replicas: &[Replica], configuration: &Configuration, secret: &str, path
     Ok(())
 }
 
-/// The same on both nodes, and it tells nothing of the key.
+/// Derives a secret that is the same on both nodes and does not reveal the key.
 fn secret(keys: &AuthKeys) -> String {
     let key = keys.active_key().map(|key| key.secret()).filter(|secret| !secret.is_empty());
     let digest = key.map(|key| Sha256::new().chain_update(b"systole copy setup\0").chain_update(key).finalize());
     digest.iter().flatten().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// DRBD's `fence-peer` handler. DRBD confirms nothing while it runs.
+/// Runs DRBD's `fence-peer` handler. DRBD suspends writes until it returns.
 pub fn outdate_peer(paths: &Paths) -> ExitCode {
     let Ok(resource) = std::env::var("DRBD_RESOURCE") else {
         return output::fail(exit::REFUSED, "DRBD_RESOURCE is not set: this is the fence-peer handler of drbd.conf");
@@ -215,7 +218,10 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
     let client = Client::of(paths).within(HANDLER_WITHIN);
     let ask = |script: &str| client.ask(Ask::Outdate { group: format!("{script}::{resource}") });
     if let Err(error) = ask("drbd").or_else(|error| ask("drbddisk").map_err(|_| error)) {
-        return output::fail(exit::REFUSED, format!("{} may not go on alone: {error}", clean(&resource, 100)));
+        return output::fail(
+            exit::REFUSED,
+            format!("{} may not continue without its replica: {error}", clean(&resource, 100)),
+        );
     }
     let copies = client.ask(Look).into_iter().flat_map(|seen| seen.status.groups).filter_map(|group| group.copy);
     ExitCode::from(if copies.map(|copy| copy.agreed).reduce(|one, other| one && other) == Some(true) {
@@ -225,7 +231,7 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
     })
 }
 
-/// What each script finds amiss with its copy on this machine, a paragraph each.
+/// Returns one warning for each problem that a replica script reports on this node.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let path = configuration.directory.join("haresources");
     let mut found = Vec::new();

@@ -1,5 +1,4 @@
-//! `systoled`: options, the three files, then heart or a witness.
-//! Not here: by which files it starts (files), what heart does.
+//! `systoled`: parses the options, loads the configuration, and runs as a node or as a witness.
 
 use crate::ctl::check;
 use crate::files::{self, Files, Looked};
@@ -14,12 +13,12 @@ use systole_sys::watchdog;
 
 /// Heartbeat's exit status for a configuration it cannot start with.
 const BAD_CONFIGURATION: u8 = 6;
-/// EX_CONFIG of sysexits.h, to the unit a good end after which nothing is started again.
+/// `EX_CONFIG` from sysexits.h. The systemd unit treats it as success and does not restart the daemon.
 const NO_FILES: u8 = 78;
 
 /// Runs one node of the cluster in the foreground.
 ///
-/// Exit status: 0 stopped, 1 it could not run, 6 the files are wrong, 78 there are none yet, at a boot.
+/// Exit status: 0 stopped, 1 failed, 6 invalid configuration, 78 no configuration at boot.
 #[derive(Debug, Parser)]
 #[command(name = "systoled", version = crate::VERSION)]
 struct Systoled {
@@ -31,21 +30,21 @@ struct Systoled {
 
 #[derive(Debug, Args)]
 pub struct DaemonArgs {
-    /// Where lines go besides what ha.cf says
+    /// Where to log, in addition to the destinations in ha.cf
     #[arg(long, value_enum, default_value = "human")]
     log: Log,
-    /// Record everything heard and decided, for `systole replay` [default DIR: recordings in the state directory]
+    /// Record all inputs and decisions for `systole replay` [default DIR: recordings in the state directory]
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
     record: Option<Option<PathBuf>>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Log {
-    /// Sentences on the terminal
+    /// Plain text on the terminal
     Human,
-    /// One JSON object a line on standard output
+    /// JSON lines on standard output
     Json,
-    /// Only where ha.cf says
+    /// Only the destinations in ha.cf
     Syslog,
 }
 
@@ -80,11 +79,11 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         }
     };
     if let Some(instead) = &instead {
-        // `systemctl start` ends well and shows nothing: the journal puts what is of this level on every terminal.
+        // `systemctl start` succeeds silently, so log at emergency level, which journald sends to every terminal.
         let level = if std::env::var_os("JOURNAL_STREAM").is_some() { "<0>" } else { "" };
         eprintln!("{level}systoled: {instead}");
     }
-    // Nothing may be started later, when the process is real-time.
+    // Load the module before the process becomes real-time and may no longer fork.
     if configuration.watchdog.as_deref().and_then(watchdog::look) == Some(watchdog::Flaw::Missing) {
         watchdog::load();
     }
@@ -97,10 +96,13 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     heart::run(heart::Start { configuration, keys, paths: paths.clone(), log, record, accepted: sources, instead })
 }
 
-/// The installation enables the node, and a machine boots before somebody has written its files: no complaint. A later start by hand
-/// reports what is missing. Where somebody has named a directory, files are expected there.
+/// Exits quietly if the node boots without any configuration, because the package enables the unit before one exists. A
+/// manual start, or an explicit `--config-dir`, reports the missing files as usual.
 fn passed_over(paths: &Paths) -> Option<ExitCode> {
-    let why = paths.nothing_written().filter(|_| paths.config_dir.is_none())?;
+    if paths.config_dir.is_some() {
+        return None;
+    }
+    let why = paths.nothing_written()?;
     let manager = Notifier::from_environment().ok().flatten()?;
     let state = Command::new("systemctl").arg("is-system-running").output().ok()?.stdout;
     if !["initializing", "starting"].contains(&String::from_utf8_lossy(&state).trim()) {

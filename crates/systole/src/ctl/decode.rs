@@ -1,5 +1,4 @@
-//! `systole decode`: frames from files as JSON lines, each with a verdict.
-//! Not here: decoding itself (systole-wire); reading authkeys (systole-config).
+//! `systole decode`: prints captured frames as JSON lines, each marked as accepted or rejected.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, ValueEnum};
@@ -16,19 +15,19 @@ pub const SOME_REJECTED: u8 = 1;
 /// A file could not be read, or the output not be written.
 pub const UNREADABLE: u8 = 2;
 
-/// No capture is larger; a wrong file name must not fill the memory.
+/// The size limit of a capture, so that a wrong file name cannot exhaust memory.
 const FILE_MAX: u64 = 256 << 20;
 
 /// Options of `systole decode`.
 #[derive(Debug, Args)]
 pub struct DecodeArgs {
-    /// Keys to check digests with; without, only crc can be checked
+    /// The authkeys file to verify frames with; without it, only crc frames can be verified
     #[arg(long, value_name = "FILE")]
     pub authkeys: Option<PathBuf>,
-    /// How the frames are written
+    /// The format of the input
     #[arg(long, value_enum, default_value = "auto")]
     pub form: FormChoice,
-    /// One datagram each, or the bytes of a serial line
+    /// Capture files, each with one datagram or with the byte stream of a serial link
     #[arg(required = true, value_name = "FILE")]
     pub files: Vec<PathBuf>,
 }
@@ -36,11 +35,11 @@ pub struct DecodeArgs {
 /// `--form`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum FormChoice {
-    /// One frame, as in a datagram
+    /// One frame per file, as in a UDP datagram
     Net,
-    /// Frames of lines, as on a serial line
+    /// A stream of text frames, as on a serial link
     Text,
-    /// Look at the first bytes
+    /// Detect the format from the first bytes
     Auto,
 }
 
@@ -49,17 +48,17 @@ pub enum FormChoice {
 struct Line<'a> {
     file: &'a str,
     verdict: &'static str,
-    /// Empty when accepted; else the word of [`Reject::reason`].
+    /// The value of [`Reject::reason`], or empty for an accepted frame.
     reason: &'static str,
     fields: Vec<(&'a str, serde_json::Value)>,
 }
 
-/// The whole command. `read_keys` makes keys of an authkeys file, or a sentence why not.
-pub fn main(arguments: &DecodeArgs, read_keys: impl FnOnce(&Path) -> Result<Keys, String>) -> ExitCode {
-    let keys = match arguments.authkeys.as_deref().map(read_keys).transpose() {
+/// Runs `systole decode`.
+pub fn main(arguments: &DecodeArgs) -> ExitCode {
+    let keys = match arguments.authkeys.as_deref().map(crate::files::keys::of_file).transpose() {
         Ok(keys) => keys,
         Err(why) => {
-            eprintln!("systole decode: {why}");
+            eprintln!("systole decode: {why:#}");
             return ExitCode::from(UNREADABLE);
         }
     };
@@ -88,12 +87,12 @@ pub fn run(files: &[PathBuf], form: FormChoice, keys: Option<&Keys>, out: &mut d
             Err(error) => return unwritable(&error),
         }
     }
-    // What is still in a buffer may meet a full disk too.
+    // Flushing can also fail on a full disk.
     out.flush().map_or_else(|error| unwritable(&error), |()| status)
 }
 
 fn unwritable(error: &std::io::Error) -> u8 {
-    // Nobody reads on (`| head`): that is no fault worth a message.
+    // A closed pipe (`| head`) needs no message.
     if error.kind() != std::io::ErrorKind::BrokenPipe {
         eprintln!("systole decode: cannot write the result: {error}");
     }
@@ -105,7 +104,7 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     std::fs::File::open(file)?.take(FILE_MAX.saturating_add(1)).read_to_end(&mut bytes)?;
     if u64::try_from(bytes.len()).is_ok_and(|len| len > FILE_MAX) {
-        return Err(std::io::Error::other("it is larger than 256 MiB; cut it into pieces"));
+        return Err(std::io::Error::other("the file is larger than 256 MiB; split it"));
     }
     Ok(bytes)
 }
@@ -137,7 +136,7 @@ fn decode_file(file: &str, bytes: &[u8], form: FormChoice, keys: &Keys, out: &mu
     Ok(accepted)
 }
 
-/// Is there anything that begins a text frame?
+/// Returns true if the bytes contain the start marker of a text frame.
 fn holds_start(bytes: &[u8]) -> bool {
     bytes.windows(3).any(|three| three == b">>>")
 }
@@ -148,7 +147,7 @@ fn decode_stream(
     put: &mut dyn FnMut(Result<&Frame, Reject>) -> std::io::Result<()>,
 ) -> std::io::Result<()> {
     let mut stream = TextStream::new();
-    // Pieces, because the stream keeps no more than two frames' length.
+    // Feed the data in chunks, because the stream buffers at most two frames.
     for piece in bytes.chunks(FRAME_MAX / 2) {
         stream.push(piece);
         while let Some(result) = stream.next(keys) {

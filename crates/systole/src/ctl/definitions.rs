@@ -1,6 +1,5 @@
-//! `systole definitions`: the command lines of this program as one JSON object, from which docs/reference.md, the man pages
-//! and the completions are made (crates/manual).
-//! Not here: making them; the tables of the files' words, which lie in systole-config.
+//! `systole definitions`: prints the command-line definitions as JSON. The `manual` crate generates docs/reference.md,
+//! the man pages and the shell completions from it.
 
 use clap::{Arg, Command, CommandFactory, ValueHint};
 use serde_json::{Value, json};
@@ -10,12 +9,12 @@ use std::process::ExitCode;
 /// `systole definitions`
 pub fn run() -> ExitCode {
     let all = json!({ "commands": [command(&super::CommandLine::command()), command(&super::daemon::command())] });
-    // A closed pipe (`| head`) is no reason to complain.
+    // A closed pipe (`| head`) is not an error.
     drop(writeln!(std::io::stdout().lock(), "{all}"));
     ExitCode::SUCCESS
 }
 
-/// Without what is hidden: nobody types it.
+/// Describes a command, omitting hidden arguments and subcommands.
 fn command(command: &Command) -> Value {
     json!({
         "name": command.get_name(),

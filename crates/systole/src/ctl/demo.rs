@@ -1,16 +1,16 @@
-//! `systole demo`: options, signals and exit status of the demonstration.
-//! Not here: the demonstration itself; that is systole-lab.
+//! `systole demo`: options, signal handling and exit status. See systole-lab for the demo itself.
 
 use clap::Args;
 use std::process::ExitCode;
 use systole_lab::{DemoOptions, Interrupted, Stop};
 
-/// As a shell has it for a program ended by Ctrl-C.
+/// The conventional exit status after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
+/// Arguments of `systole demo`.
 #[derive(Debug, Args)]
 pub struct DemoArgs {
-    /// Leave the pair running afterwards and print what to type, until Ctrl-C
+    /// Keep the demo cluster running until Ctrl-C, and print commands to try
     #[arg(long)]
     keep: bool,
 }
@@ -21,7 +21,7 @@ pub fn run(arguments: &DemoArgs) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) if error.is::<Interrupted>() => {
-            eprintln!("systole demo: interrupted; everything it had set up is gone");
+            eprintln!("systole demo: interrupted; everything was cleaned up");
             ExitCode::from(INTERRUPTED)
         }
         Err(error) => {

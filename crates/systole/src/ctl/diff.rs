@@ -1,21 +1,20 @@
-//! `systole diff`: the lines of the configuration that differ between this node and the others, as their daemons run by them.
-//! Not here: asking the other nodes (hands, comparing.rs), which lines those are (systole-config, common.rs).
+//! `systole diff`: compares the configurations that the daemons of all nodes are running with.
 
 use super::client::{Client, ClientError, Compare};
 use super::output;
 use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::Compared;
-use crate::protocol::OfNode as Told;
+use crate::protocol::OfNode;
 use crate::text::clean;
 use clap::Args;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-/// What `diff` takes.
+/// Arguments of `systole diff`.
 #[derive(Debug, Clone, Args)]
 pub struct DiffArgs {
-    /// One JSON object instead of lines
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -32,17 +31,17 @@ pub fn run(arguments: &DiffArgs, paths: &Paths) -> ExitCode {
     output::tell(&text, code(&nodes))
 }
 
-/// One other node beside this one.
+/// The differences between one peer and this node.
 #[derive(Debug, PartialEq, Eq)]
 struct Node<'a> {
     name: &'a str,
-    /// Lines of this node alone, and of that one alone; or why they are not known.
+    /// The lines found only here and only on the peer, or the reason why the comparison failed.
     lines: Result<(Vec<&'a str>, Vec<&'a str>), &'a str>,
 }
 
 fn differences(compared: &Compared) -> Vec<Node<'_>> {
     let own = match compared.nodes.get(&compared.me) {
-        Some(Told::Lines(lines)) => lines.as_slice(),
+        Some(OfNode::Lines(lines)) => lines.as_slice(),
         _ => &[],
     };
     let others = compared.nodes.iter().filter(|(node, _)| **node != compared.me);
@@ -50,14 +49,14 @@ fn differences(compared: &Compared) -> Vec<Node<'_>> {
         .map(|(name, told)| Node {
             name: name.as_str(),
             lines: match told {
-                Told::Lines(lines) => Ok((only(own, lines), only(lines, own))),
-                Told::Unknown { why } => Err(why.as_str()),
+                OfNode::Lines(lines) => Ok((only(own, lines), only(lines, own))),
+                OfNode::Unknown { why } => Err(why.as_str()),
             },
         })
         .collect()
 }
 
-/// Those of `these` that are not among `those`, in their order.
+/// Returns the lines of `these` that are not in `those`, in order.
 fn only<'a>(these: &'a [String], those: &[String]) -> Vec<&'a str> {
     these.iter().filter(|line| !those.contains(line)).map(String::as_str).collect()
 }
@@ -75,9 +74,9 @@ fn page(compared: &Compared, nodes: &[Node<'_>]) -> String {
     let (me, mut text) = (&compared.me, String::new());
     for Node { name, lines } in nodes {
         let _ = match lines {
-            Err(why) => writeln!(text, "{name}: not known: {}", clean(why, 1000)),
+            Err(why) => writeln!(text, "{name}: cannot compare: {}", clean(why, 1000)),
             Ok((ours, theirs)) if ours.is_empty() && theirs.is_empty() => {
-                writeln!(text, "{name}: the same as on {me}")
+                writeln!(text, "{name}: same configuration as {me}")
             }
             Ok((ours, theirs)) => {
                 let _ = writeln!(text, "{name}: differs from {me} (-: only on {me}, +: only on {name})");
@@ -85,7 +84,7 @@ fn page(compared: &Compared, nodes: &[Node<'_>]) -> String {
                 for (sign, line) in sides {
                     let _ = writeln!(text, "  {sign} {}", clean(line, 4000));
                 }
-                writeln!(text, "  Make the files the same, then on the node whose files were changed: systole reload")
+                writeln!(text, "  Make the configurations match, then run on the changed node: systole reload")
             }
         };
     }
@@ -108,20 +107,20 @@ mod tests {
     use std::collections::BTreeMap;
     use systole_core::NodeName;
 
-    fn compared(beta: Told) -> Compared {
+    fn compared(beta: OfNode) -> Compared {
         let name = |name: &str| NodeName::new(name).unwrap();
         let own = ["ha.cf: deadtime 10", "haresources: 1: alpha a"].map(str::to_owned).to_vec();
-        let nodes = BTreeMap::from([(name("alpha"), Told::Lines(own)), (name("beta"), beta)]);
+        let nodes = BTreeMap::from([(name("alpha"), OfNode::Lines(own)), (name("beta"), beta)]);
         Compared { me: name("alpha"), nodes }
     }
 
     #[test]
     fn only_what_differs_is_shown_and_not_knowing_is_no_agreement() {
-        let lines = |lines: &[&str]| Told::Lines(lines.iter().map(|line| (*line).to_owned()).collect());
+        let lines = |lines: &[&str]| OfNode::Lines(lines.iter().map(|line| (*line).to_owned()).collect());
         let same = compared(lines(&["ha.cf: deadtime 10", "haresources: 1: alpha a"]));
         assert_eq!(
             (code(&differences(&same)), page(&same, &differences(&same)).as_str()),
-            (0, "beta: the same as on alpha\n")
+            (0, "beta: same configuration as alpha\n")
         );
         let other = compared(lines(&["ha.cf: deadtime 15", "haresources: 1: alpha a", "ha.cf: ping \u{1b}[2J"]));
         let (found, text) = (differences(&other), page(&other, &differences(&other)));
@@ -130,8 +129,8 @@ mod tests {
         assert!(!text.contains("haresources") && !text.contains('\u{1b}'), "{text}");
         let value: serde_json::Value = serde_json::from_str(&json(&other, &found)).unwrap();
         assert_eq!(value["nodes"][0]["only_here"], serde_json::json!(["ha.cf: deadtime 10"]));
-        let silent = compared(Told::Unknown { why: "beta does not answer".into() });
+        let silent = compared(OfNode::Unknown { why: "beta does not answer".into() });
         assert_eq!(code(&differences(&silent)), 2);
-        assert!(page(&silent, &differences(&silent)).contains("not known: beta does not answer"));
+        assert!(page(&silent, &differences(&silent)).contains("cannot compare: beta does not answer"));
     }
 }

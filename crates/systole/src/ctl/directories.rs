@@ -1,5 +1,5 @@
-//! The directories of this machine's daemon, for commands that name none: as the one that runs was told, or as its unit tells the
-//! next one. Not here: where the files lie when nobody was told anything (paths.rs).
+//! Finds the daemon's directories for commands that do not specify them, from the command line of the running daemon or
+//! of its systemd unit.
 
 use crate::machine::running;
 use crate::paths::{Paths, RUN_DIR, STATE_DIR};
@@ -8,17 +8,17 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const UNIT: &str = "systoled.service";
-/// It stands there where systemd runs.
+/// This directory exists if systemd is running.
 const SYSTEMD: &str = "/run/systemd/system";
 
-/// The command line of a daemon, and from where it sees its paths.
+/// A daemon's command line and working directory.
 #[derive(Debug, Default)]
 struct Told {
     words: Vec<String>,
     from: PathBuf,
 }
 
-/// Where the daemon that runs has its directories; where none does, the one that the unit would start.
+/// Returns the directories of the running daemon or, if none is running, those in its unit.
 pub fn of_daemon(paths: Paths) -> Paths {
     if let Some(pid) = running::pid(&paths.run_dir) {
         return Told::to_process(pid).fill(paths);
@@ -27,14 +27,14 @@ pub fn of_daemon(paths: Paths) -> Paths {
         return paths;
     }
     let next = of_next(paths);
-    // One that was told another run directory can only be found there.
+    // A daemon with a custom run directory can only be found through that directory.
     match running::pid(&next.run_dir) {
         Some(pid) => Told::to_process(pid).fill(Paths { config_dir: None, ..next }),
         None => next,
     }
 }
 
-/// Where the daemon that the unit starts next will have them, which somebody may have changed since the last start.
+/// Returns the directories in the unit, which may have been edited since the daemon started.
 pub fn of_next(paths: Paths) -> Paths {
     Told::by_unit().unwrap_or_default().fill(Paths { config_dir: None, ..paths })
 }
@@ -46,7 +46,7 @@ impl Told {
         Told { words, from: format!("/proc/{pid}/cwd").into() }
     }
 
-    /// With everything that `systemctl edit` has changed.
+    /// Reads the unit's `ExecStart`, including overrides from `systemctl edit`.
     fn by_unit() -> Option<Told> {
         if !Path::new(SYSTEMD).exists() {
             return None;
@@ -56,7 +56,7 @@ impl Told {
         Some(Told { words: words(&shown)?, from: "/".into() })
     }
 
-    /// What these paths leave open.
+    /// Fills in the directories that the user did not specify.
     fn fill(&self, paths: Paths) -> Paths {
         let or_told = |path: PathBuf, usual, option| match self.directory(option) {
             Some(told) if path == Path::new(usual) => told,
@@ -74,17 +74,17 @@ impl Told {
         let at = self.words.iter().position(|word| word == option);
         let told = at.and_then(|at| self.words.get(at + 1).cloned()).or_else(|| self.words.iter().find_map(glued))?;
         if told.contains('$') {
-            // A variable, which only systemd knows.
+            // Only systemd can expand the variable.
             return None;
         }
         let seen = self.from.join(told);
-        // Shown to people, who do not know a process by its number; another user may not look there.
+        // Resolve `/proc/PID/cwd`, because the path is shown to users. That fails for another user's process.
         Some(fs::canonicalize(&seen).unwrap_or(seen))
     }
 }
 
-/// Of `ExecStart={ path=... ; argv[]=/usr/sbin/systoled --log syslog ; ignore_errors=no ; ... }`. systemd puts no quotes around a
-/// word with a blank in it, so a word goes on until the next option.
+/// Extracts the arguments from `ExecStart={ path=... ; argv[]=/usr/sbin/systoled --log syslog ; ... }`. systemd does
+/// not quote arguments that contain spaces, so a value extends to the next option.
 fn words(shown: &str) -> Option<Vec<String>> {
     let (_, rest) = shown.split_once("argv[]=")?;
     let (line, _) = rest.split_once(" ; ")?;

@@ -1,15 +1,15 @@
-//! `systole drill`: on the living pair, is the alarm heard, and can the other node really serve? Each service goes there and back.
-//! Not here: faults (plan and rehearse play those on the files), what an interrupted drill left (hands, drill.rs).
+//! `systole drill`: tests notifications on the live cluster, then moves each group to its standby and back.
 
 mod steps;
 
-use super::client::{Client, Explain};
+use super::client::{Client, ClientError, Explain};
+use super::output;
 use super::status::Seen;
 use crate::exit;
 use crate::hands::drill::Book;
-use crate::hands::notices;
 use crate::paths::Paths;
-use crate::protocol::meant;
+use crate::protocol::{FindingKind, meant};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
@@ -17,18 +17,18 @@ use steps::{Drill, Step};
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, NodeName, NodeState};
 
-/// Whatever has moved so lately may move again.
+/// A group that moved within this time may be about to move again.
 const SETTLED_MS: u64 = 10_000;
 
-/// What `drill` takes.
+/// Arguments of `systole drill`.
 #[derive(Debug, Clone, Args)]
 pub struct DrillArgs {
-    /// The group: its name, its address, a service that only its line has; all when absent
+    /// A group's name, its service address, or a service unique to it [default: all groups]
     group: Option<String>,
-    /// Only say what would be done
+    /// Only show what would be done
     #[arg(long)]
     dry_run: bool,
-    /// Ask nothing: neither whether to begin, nor whether the test notice was seen
+    /// Do not ask for confirmation, or whether the test notification arrived
     #[arg(long, short)]
     yes: bool,
 }
@@ -37,27 +37,27 @@ pub struct DrillArgs {
 pub fn run(arguments: &DrillArgs, paths: &Paths) -> ExitCode {
     match drill(arguments, paths) {
         Ok(code) => ExitCode::from(code),
-        Err((code, why)) => {
-            eprintln!("systole: {why}");
-            ExitCode::from(code)
-        }
+        Err(error) if error.is::<StatusUnavailable>() => output::fail(exit::NO_DAEMON, error),
+        Err(error) => output::fail(exit::REFUSED, error),
     }
 }
 
-type Failure = (u8, String);
+/// The daemon's status could not be read. This error has its own exit status.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct StatusUnavailable(ClientError);
 
-fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8, Failure> {
-    let refused = |why: String| (exit::REFUSED, format!("refused: {why}"));
+fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
     let mut seen = look(paths)?;
     if !rustix::process::geteuid().is_root() && !arguments.dry_run {
-        return Err(refused("only root may move services (sudo)".to_owned()));
+        bail!("refused: only root may run a drill; run this with sudo");
     }
     let mut drill = Drill::new(paths);
-    // An earlier one that was killed has left something that nobody asked for: that is put right whatever follows.
+    // First undo the move of an interrupted drill, even if this one is then refused.
     let mut book = None;
     if !arguments.dry_run {
-        let opened = Book::open(&paths.run_dir).map_err(|error| refused(error.to_string()))?;
-        let mut opened = opened.ok_or_else(|| refused("another drill is under way".to_owned()))?;
+        let opened = Book::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
+        let mut opened = opened.context("refused: another drill is in progress")?;
         if let Some(back) = opened.read() {
             let name = seen
                 .status
@@ -65,72 +65,68 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8, Failure> {
                 .iter()
                 .find(|group| group.key == back.group)
                 .map_or(&*back.group, GroupStatus::label);
-            println!("an earlier drill was interrupted: {name} goes back to {}", back.node);
-            drill.go_back(&mut opened, &back, name).map_err(|why| (exit::REFUSED, why))?;
+            println!("an earlier drill was interrupted: moving {name} back to {}", back.node);
+            drill.go_back(&mut opened, &back, name)?;
             seen = look(paths)?;
         }
         book = Some(opened);
     }
-    let steps = plan(&seen, arguments.group.as_deref()).map_err(refused)?;
-    println!("This is going to happen, and at the end everything is as it was:");
-    println!("  - a test notice goes to everybody whom ha.cf names (#@ notify)");
+    let steps = plan(&seen, arguments.group.as_deref()).context("refused")?;
+    println!("The drill will take these steps, and leave every group where it is now:");
+    println!("  - send a test notification to every `#@ notify` recipient in ha.cf");
     steps.iter().for_each(|step| println!("  - {step}"));
     let Some(mut book) = book else { return Ok(0) };
     if !arguments.yes && !agreed()? {
-        println!("nothing was done");
+        println!("cancelled; nothing was changed");
         return Ok(exit::REFUSED);
     }
     let heard = drill.notices().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
-    drill.begin().map_err(|error| refused(error.to_string()))?;
-    let moved = steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step));
-    moved.map_err(|why| (exit::REFUSED, why))?;
+    drill.begin().context("cannot set up signal handling")?;
+    steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step))?;
     let after = look(paths)?;
-    let (before, now) = (owners(&seen), owners(&after));
-    if before != now {
-        return Err((
-            exit::REFUSED,
-            "not everything is where it was before; look at: systole status, systole why".to_owned(),
-        ));
-    }
-    println!("{}", if heard { "the drill was passed" } else { "the services passed; the notices did not" });
+    ensure!(
+        owners(&seen) == owners(&after),
+        "some groups are not back on their original node; see systole status and systole why"
+    );
+    println!("{}", if heard { "the drill passed" } else { "the switchovers passed, but the notification test failed" });
     Ok(if heard { 0 } else { exit::REFUSED })
 }
 
-fn look(paths: &Paths) -> Result<Seen, Failure> {
-    Client::of(paths).ask(Explain { level: false }).map_err(|error| (exit::NO_DAEMON, error.to_string()))
+fn look(paths: &Paths) -> Result<Seen, StatusUnavailable> {
+    Client::of(paths).ask(Explain { level: false }).map_err(StatusUnavailable)
 }
 
 fn owners(seen: &Seen) -> Vec<(String, Vec<NodeName>)> {
     seen.status.groups.iter().map(|group| (group.key.clone(), group.owners.clone())).collect()
 }
 
-/// One step for each group.
-fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>, String> {
-    // Whether notices arrive is what it tries first, and no reason to leave the rest.
+/// Checks that the cluster is ready for a drill, and returns one step for each group.
+fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>> {
+    // The drill tests notifications itself, so a known delivery failure does not block it.
     let mut tried = seen.clone();
-    tried.found.findings.retain(|finding| !finding.about.starts_with(notices::ABOUT));
+    tried.found.findings.retain(|finding| finding.about.kind != FindingKind::Notifications);
     let troubles = tried.troubles();
     if let Some(trouble) = troubles.iter().find(|trouble| trouble.code > 0) {
-        return Err(format!("the pair is not well, so nothing is tried on it: {}", trouble.text));
+        return Err(anyhow!("a drill needs a healthy cluster: {}", trouble.text));
     }
     let status = &seen.status;
     let other = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
     let other = match other.collect::<Vec<_>>()[..] {
         [one] if one.systole == Some(true) => &one.name,
-        [one] => return Err(format!("{} runs a Heartbeat, which moves services by halves", one.name)),
-        _ => return Err("a drill takes two nodes".to_owned()),
+        [one] => return Err(anyhow!("{} runs Heartbeat, which cannot move individual groups", one.name)),
+        _ => bail!("a drill needs exactly two online nodes"),
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
     let key = wanted.map(|word| meant(word, &keys, &seen.called));
-    // What follows a leader moves with that alone.
+    // A group that follows a leader cannot be moved on request.
     let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
     if chosen.is_empty() && key.is_none() {
-        return Err("every group here follows a leader: switch that over, and they go with it".to_owned());
+        bail!("every group follows a leader; switch the leader over instead, and the groups move with it");
     }
     if chosen.is_empty() {
         let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();
-        return Err(format!(
+        return Err(anyhow!(
             "no group is called {:?}; the groups are {}",
             wanted.unwrap_or_default(),
             names.join(", ")
@@ -140,32 +136,32 @@ fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>, String> {
         matches!(group.here, ClaimState::Starting | ClaimState::Stopping | ClaimState::Want)
             || group.since_ms < SETTLED_MS
     }) {
-        return Err(format!("{} has just moved or is about to; try again in ten seconds", group.label()));
+        return Err(anyhow!("{} has just moved or is about to; try again in ten seconds", group.label()));
     }
     let step = |group: &&GroupStatus| {
-        let home = group.owners.first().ok_or_else(|| format!("{} runs nowhere", group.label()))?.clone();
+        let home =
+            group.owners.first().with_context(|| format!("{} is not running on any node", group.label()))?.clone();
         let to = if home == status.node { other.clone() } else { status.node.clone() };
         Ok(Step { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
     };
     chosen.iter().map(step).collect()
 }
 
-fn agreed() -> Result<bool, Failure> {
+fn agreed() -> Result<bool> {
     if !std::io::stdin().is_terminal() {
-        return Err((
-            exit::REFUSED,
-            "refused: nobody is there who could agree; for a script: systole drill --yes".to_owned(),
-        ));
+        bail!("refused: cannot ask for confirmation without a terminal; in a script, use: systole drill --yes");
     }
-    Ok(yes("Visitors wait twice for as long as a planned move takes. Begin?"))
+    Ok(yes("Each service will be interrupted twice, for the duration of a switchover. Continue?"))
 }
 
-/// A mailer or a chat service may accept a message and drop it later. Only the reader knows.
+/// Asks the operator whether the notification arrived, because a mail or chat service may accept a message and drop it
+/// later.
 fn was_seen() -> bool {
-    let seen = yes("Do you see the test notice in each of these places?");
+    let seen = yes("Did every recipient receive the test notification?");
     if !seen {
         println!(
-            "for mail, look at the spam folder and the mail log; for a chat, name its format: #@ notify teams=https://..."
+            "for mail, check the spam folder and the mail log; for a chat service, specify its format: #@ \
+             notify teams=https://..."
         );
     }
     seen
@@ -175,7 +171,7 @@ pub(super) fn yes(question: &str) -> bool {
     print!("{question} [y/N] ");
     let _ = std::io::stdout().flush();
     let mut answer = String::new();
-    // An end of the input is a no.
+    // End of input counts as no.
     let _ = std::io::stdin().read_line(&mut answer);
     matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

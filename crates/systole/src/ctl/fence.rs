@@ -1,5 +1,4 @@
-//! `systole fence test`: asks each device of a node, and after a question really switches with it.
-//! Not here: the devices (hands/fence), their tests by the daemon, which switch nothing.
+//! `systole fence test`: queries each fence device of a peer and, after confirmation, power-cycles the peer with it.
 
 use super::client::{Client, Look};
 use super::{check, drill, output};
@@ -9,6 +8,7 @@ use crate::hands::fence::switch::{FOREIGN, Power, REST, Switch};
 use crate::paths::Paths;
 use crate::state::fences;
 use crate::time::{ms, span};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -19,9 +19,10 @@ use systole_core::readiness::SwitchTest;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// How long the test of a further device waits for the node.
+/// How long to wait for the node to boot before testing the next device.
 const BOOTS_WITHIN: Duration = Duration::from_secs(600);
 
+/// Arguments of `systole fence`.
 #[derive(Debug, Args)]
 pub struct FenceArgs {
     #[command(subcommand)]
@@ -30,14 +31,14 @@ pub struct FenceArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Ask each device of another node; after a question, really switch that node off and on
+    /// Query each fence device of a peer and, after confirmation, really power the peer off and on
     Test {
-        /// The node that is switched off
+        /// The node to power off
         node: String,
-        /// Switch without a question
+        /// Do not ask for confirmation
         #[arg(long, conflicts_with = "ask_only")]
         yes: bool,
-        /// Switch nothing
+        /// Only query the devices; do not power anything off
         #[arg(long)]
         ask_only: bool,
     },
@@ -46,11 +47,12 @@ enum Command {
 struct Trial<'a> {
     node: NodeName,
     paths: &'a Paths,
-    /// Within this time a node that lives is heard.
+    /// The time within which a running node sends a heartbeat.
     beat: Duration,
     runtime: Runtime,
 }
 
+/// Runs `systole fence`.
 pub fn run(arguments: &FenceArgs, paths: &Paths) -> ExitCode {
     let Command::Test { node, yes, ask_only } = &arguments.command;
     match test(node, (!ask_only).then_some(*yes), paths) {
@@ -59,109 +61,114 @@ pub fn run(arguments: &FenceArgs, paths: &Paths) -> ExitCode {
     }
 }
 
-/// `agreed`: nothing where nothing shall be switched.
-fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String, String> {
+/// Runs the test. `agreed` is `None` for `--ask-only`, and otherwise the value of `--yes`.
+fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
     let configuration = of_files(paths)?;
     let (node, switches) = chosen(&configuration, name)?;
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let beat = 2 * configuration.core.timing.keepalive() + Duration::from_secs(1);
     let trial = Trial { node: node.clone(), paths, beat, runtime };
     let asked: Vec<(&Switch, bool)> = switches.iter().filter_map(|one| Some((one, trial.ask(one)?))).collect();
     let good: Vec<&Switch> = asked.iter().filter(|(_, good)| *good).map(|(switch, _)| *switch).collect();
     let mut failed = asked.len() - good.len();
     match agreed {
-        _ if good.is_empty() => return Err(format!("no device can switch {node} off; nothing was switched")),
+        _ if good.is_empty() => {
+            return Err(anyhow!("no working fence device was found for {node}; nothing was switched"));
+        }
         None => {}
         Some(false) if !std::io::stdin().is_terminal() => {
-            return Err(
-                "nothing was switched, as nobody is there who could agree; for a script: --yes, or --ask-only".into()
+            bail!(
+                "nothing was switched: cannot ask for confirmation without a terminal; in a script, use --yes or --ask-only"
             );
         }
-        Some(false) if !drill::yes(&trial.question()) => return Err("nothing was switched".into()),
+        Some(false) if !drill::yes(&trial.question()) => bail!("cancelled; nothing was switched"),
         Some(_) => failed += trial.switch_each(&good)?,
     }
     match (failed, agreed) {
         (0, None) => Ok("Nothing was switched.".to_owned()),
-        (0, Some(_)) => {
-            Ok(format!("Passed. Try the other way, too: on {node}, systole fence test {}", configuration.core.me))
-        }
-        _ => Err(format!("{failed} of the {} devices of {node} failed", asked.len())),
+        (0, Some(_)) => Ok(format!(
+            "Passed. To test the other direction, run on {node}: systole fence test {}",
+            configuration.core.me
+        )),
+        _ => Err(anyhow!("{failed} of the {} fence devices of {node} failed", asked.len())),
     }
 }
 
-fn of_files(paths: &Paths) -> Result<Configuration, String> {
+fn of_files(paths: &Paths) -> Result<Configuration> {
     let Looked { found, files } = files::look(paths);
     let told = found.iter().filter(|found| found.severity == Severity::Error || found.code.starts_with("fence-"));
     told.for_each(|found| eprintln!("{}", check::render(found)));
-    files.and_then(
-        |files| if files.instead.is_some() { Err("mend the files first".into()) } else { Ok(files.configuration) },
-    )
+    let files = files?;
+    ensure!(files.instead.is_none(), "fix the configuration errors first");
+    Ok(files.configuration)
 }
 
-fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeName, Vec<Switch>), String> {
+fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeName, Vec<Switch>)> {
     let nodes = &configuration.core.nodes;
     let all: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
-    let node =
-        find_node(nodes, name).ok_or_else(|| format!("no node is called {name}; the nodes are {}", all.join(", ")))?;
+    let node = find_node(nodes, name)
+        .with_context(|| format!("no node is called {name}; the nodes are {}", all.join(", ")))?;
     if *node == configuration.core.me {
-        return Err(format!(
+        return Err(anyhow!(
             "refused: {node} is this machine, which could not switch itself on again; run this on another node"
         ));
     }
     let switches = Switch::all_of(configuration, node);
     if switches.is_empty() {
-        return Err(format!("ha.cf names no device for {node}: add `#@ fence {node} ...`"));
+        return Err(anyhow!("ha.cf has no fence device for {node}; add `#@ fence {node} ...`"));
     }
     Ok((node, switches))
 }
 
 impl Trial<'_> {
-    /// Is it good? Nothing for a device of other nodes.
+    /// Queries a device and returns whether it works, or `None` if it does not control this node.
     fn ask(&self, switch: &Switch) -> Option<bool> {
         let (node, begun) = (&self.node, Instant::now());
         let power = self.runtime.block_on(switch.look());
         let took = span(ms(begun.elapsed()));
-        let said = match &power {
+        let is_foreign = matches!(power, Ok(Power::Foreign));
+        let said = match power {
             Ok(Power::On) => Ok(format!("answers in {took}: {node} is on")),
             Ok(Power::Untold) => Ok(format!("answers in {took}, and can reset {node}")),
-            Ok(Power::Off) if self.still_beats() == Some(true) => Err(format!(
-                "it says that {node} is off, and its beats arrive: is it the right plug, and the right word?"
+            Ok(Power::Off) if self.still_beats() == Some(true) => Err(anyhow!(
+                "the device reports that {node} is off, but its heartbeats still arrive; check the outlet and \
+                 the options in the fence line"
             )),
             Ok(Power::Off) => Ok(format!("answers in {took}: {node} is off")),
-            Ok(Power::Foreign) => Ok(format!("is left out: {FOREIGN}")),
-            Err(why) => Err(why.clone()),
+            Ok(Power::Foreign) => Ok(format!("skipped: {FOREIGN}")),
+            Err(error) => Err(error.into()),
         };
-        Some(tell(switch, said)).filter(|_| power != Ok(Power::Foreign))
+        let works = tell(switch, said);
+        if is_foreign { None } else { Some(works) }
     }
 
     fn question(&self) -> String {
         let node = &self.node;
         format!(
-            "{node} loses its power now, as in a power cut. To move its groups first: systole takeover\nSwitch {node} off?"
+            "{node} will lose power without a shutdown. To move its groups first, run: systole takeover\nSwitch \
+             {node} off?"
         )
     }
 
-    /// Gives the number of those that failed.
-    fn switch_each(&self, all: &[&Switch]) -> Result<usize, String> {
+    /// Power-cycles the node with each device, and returns the number of devices that failed.
+    fn switch_each(&self, all: &[&Switch]) -> Result<usize> {
         // From here on a Ctrl-C or a lost connection must not leave the node off.
         let _runtime = self.runtime.enter();
         let kinds = [SignalKind::interrupt(), SignalKind::hangup(), SignalKind::terminate()];
-        let mut signals =
-            kinds.map(signal).into_iter().collect::<Result<Vec<_>, _>>().map_err(|why| why.to_string())?;
+        let mut signals = kinds.map(signal).into_iter().collect::<Result<Vec<_>, _>>()?;
         let mut context = std::task::Context::from_waker(std::task::Waker::noop());
         let mut go_on = || {
             // Signals arrive only while the runtime runs.
             self.runtime.block_on(tokio::time::sleep(Duration::from_millis(100)));
             let interrupted = signals.iter_mut().any(|signal| signal.poll_recv(&mut context).is_ready());
-            if interrupted { Err("interrupted".to_owned()) } else { Ok(()) }
+            if interrupted { Err(anyhow!("interrupted")) } else { Ok(()) }
         };
         let (mut failed, mut was_heard) = (0, false);
         for switch in all {
-            // Only a node that is heard can fall silent, so it must have booted after the previous device.
+            // The test watches the heartbeats stop, so the node must first boot after the previous device's test.
             if was_heard {
                 let (node, begun, limit) = (&self.node, Instant::now(), span(ms(BOOTS_WITHIN)));
-                tell(switch, Ok(format!("waiting up to {limit} for {node} to be heard again; Ctrl-C ends the test")));
+                tell(switch, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
                 while begun.elapsed() < BOOTS_WITHIN && self.still_beats() == Some(false) {
                     go_on()?;
                 }
@@ -179,25 +186,26 @@ impl Trial<'_> {
         let off = self.runtime.block_on(switch.off());
         let (took, rest) = (span(ms(begun.elapsed())), Instant::now() + REST);
         let result = match off.map(|()| heard.then(|| self.still_beats()).flatten()) {
-            Err(why) => SwitchTest::Failed(why),
+            Err(error) => SwitchTest::Failed(error.to_string()),
             Ok(Some(true)) => SwitchTest::Failed(format!(
-                "it says that {node} is off, and its beats still arrive. Was it another machine?"
+                "the device reports that {node} is off, but its heartbeats still arrive; it may have switched \
+                 off another machine"
             )),
             Ok(Some(false)) => SwitchTest::Passed,
             Ok(None) => SwitchTest::Never,
         };
         let said = match &result {
-            SwitchTest::Failed(why) => Err(why.clone()),
-            SwitchTest::Passed => Ok(format!("{node} is off after {took}, and has fallen silent")),
+            SwitchTest::Failed(why) => Err(anyhow!("{why}")),
+            SwitchTest::Passed => Ok(format!("{node} is off after {took}, and its heartbeats have stopped")),
             SwitchTest::Never => Ok(format!(
-                "{node} is off after {took}; no daemon heard it before, so look whether it was that machine. The test counts \
-                 only while systoled runs on both nodes"
+                "{node} is off after {took}, but sent no heartbeats before, so check that the right machine \
+                 lost power. The test is only recorded while systoled runs on both nodes"
             )),
         };
         let off = tell(switch, said) & self.record(switch, result);
         std::thread::sleep(rest.saturating_duration_since(Instant::now()));
-        // Also after a failure: something may be off.
-        let on = self.runtime.block_on(switch.on()).map_err(|why| format!("{node} may still be off: {why}"));
+        // Power on even after a failure, because the device may have switched something off.
+        let on = self.runtime.block_on(switch.on()).map_err(|why| anyhow!("{node} may still be off: {why}"));
         tell(switch, on.map(|said| format!("{node} {said}"))) && off
     }
 
@@ -207,16 +215,15 @@ impl Trial<'_> {
         if result != SwitchTest::Never
             && let Err(error) = fences::record(state_dir, switch.fingerprint(), result)
         {
-            let why =
-                format!("the daemon will not know this result, as {} cannot be written: {error}", state_dir.display());
+            let why = anyhow!("cannot save the test result in {}: {error}", state_dir.display());
             return tell(switch, Err(why));
         }
         true
     }
 
-    /// Does a beat come that was sent from now on? Nothing without a daemon.
+    /// Returns whether the node is still sending heartbeats, or `None` if the local daemon does not respond.
     fn still_beats(&self) -> Option<bool> {
-        // The last beat may be on its way.
+        // Ignore a last heartbeat that may still be in transit.
         let from = Instant::now() + Duration::from_millis(500);
         loop {
             let since = ms(from.elapsed());
@@ -232,8 +239,9 @@ impl Trial<'_> {
     }
 }
 
-/// True for good news. A terminal that is gone does not end the trial.
-fn tell(switch: &Switch, said: Result<String, String>) -> bool {
+/// Prints a device's result and returns true for success. Output errors are ignored, so a lost terminal does not abort
+/// the test.
+fn tell(switch: &Switch, said: Result<String>) -> bool {
     let good = said.is_ok();
     let _ = output::tell(&format!("{switch}: {}\n", said.unwrap_or_else(|why| format!("FAILED: {why}"))), 0);
     good

@@ -1,5 +1,4 @@
-//! `systole history`: what has happened on all nodes, in one order, each thing with the clock of its node beside it.
-//! Not here: what is worth a line (hands, news.rs), asking the other nodes (hands, comparing.rs), the order (order).
+//! `systole history`: lists the events of all nodes in one sequence, each with its own node's timestamp.
 
 mod order;
 #[cfg(test)]
@@ -20,23 +19,24 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use systole_core::NodeName;
 
-/// A smaller difference of two clocks shows nowhere.
+/// Clock differences below this are not reported.
 const SAME_CLOCK_MS: u64 = 1000;
 const USUAL: usize = 40;
-/// Events that follow each other more closely are one incident.
+/// Events less than this far apart belong to one incident.
 const INCIDENT_MS: u64 = 3000;
 
-/// What `history` takes.
+/// Arguments of `systole history`.
 #[derive(Debug, Clone, Args)]
 pub struct HistoryArgs {
-    /// How many lines, the newest [default: 40, and back to the cause of the first]
+    /// The number of recent events to show [default: 40, extended to the start of an incident]
     #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
     last: Option<u32>,
-    /// One JSON object instead of lines
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
+/// The history of each node.
 pub type Stories = BTreeMap<NodeName, StoryOf>;
 
 /// `systole history`
@@ -51,7 +51,7 @@ pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
     output::tell(&text, 0)
 }
 
-/// The newest lines in one order. Without a number they do not begin in the middle of an incident.
+/// Returns the latest events in order. Without an explicit count, the list never starts in the middle of an incident.
 pub fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
     let mut lines = order::of(stories);
     let mut first = lines.len().saturating_sub(last.map_or(USUAL, |last| last as usize));
@@ -63,7 +63,7 @@ pub fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
 
 fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
     let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
-    // Where the clocks agree, an order by clocks surprises nobody.
+    // Events ordered by timestamp are only marked if the clocks differ.
     let differs = |story| matches!(story, &StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
     let clocks_differ = stories.values().any(differs);
     let (mut text, mut day) = (String::new(), String::new());
@@ -78,10 +78,10 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
         let _ = writeln!(text, "{sign} {clock}  {:width$}  {}", node.as_str(), clean(&entry.text, 4000));
     }
     if lines.is_empty() {
-        text.push_str("nothing has happened yet\n");
+        text.push_str("no events yet\n");
     }
     if clocks_differ && lines.iter().any(|line| !line.sure) {
-        text.push_str("~: placed by the clocks, as if they had always differed as they do now\n");
+        text.push_str("~: order estimated from timestamps, corrected for the current clock difference\n");
     }
     text.extend(remarks(stories).map(|remark| remark + "\n"));
     text
@@ -90,7 +90,7 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
 /// Remarks on nodes whose history is missing, or whose clock differs.
 pub fn remarks(stories: &Stories) -> impl Iterator<Item = String> {
     stories.iter().filter_map(|(node, story)| match story {
-        StoryOf::Unknown { why } => Some(format!("missing is the part of {node}: {}", clean(why, 1000))),
+        StoryOf::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
         StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
             let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
             Some(format!("the clock of {node} is {by} s {way} ours"))
@@ -99,7 +99,7 @@ pub fn remarks(stories: &Stories) -> impl Iterator<Item = String> {
     })
 }
 
-/// For programs. Keys are only ever added.
+/// Renders the JSON output. Keys may be added, but never changed or removed.
 fn object(stories: &Stories, lines: &[Line<'_>]) -> String {
     let node = |(node, story): (&NodeName, &StoryOf)| match story {
         StoryOf::Told { ahead_ms, .. } => json!({ "node": node, "clock_ahead_ms": ahead_ms }),

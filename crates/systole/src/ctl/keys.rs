@@ -1,5 +1,5 @@
-//! `systole keygen` and `systole keys`: a key for a new pair, and the keys of a running one.
-//! Not here: the course of a change (keys/rotate.rs), the text of its steps (systole-config).
+//! `systole keygen` and `systole keys`: generates a key for a new cluster, and shows or rotates the keys of a running
+//! one.
 
 mod rotate;
 
@@ -11,36 +11,39 @@ use crate::exit;
 use crate::machine::random;
 use crate::paths::Paths;
 use crate::state::{Directory, Store, Writer};
+use anyhow::{Context, Result, anyhow};
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use systole_config::{Key, Method};
 
 const FILE: &str = "authkeys";
 
-/// What `keygen` takes.
+/// Arguments of `systole keygen`.
 #[derive(Debug, Clone, Args)]
 pub struct KeygenArgs {
-    /// How frames are protected; a Heartbeat and Systole before sealed keys need sha1
+    /// The key type; sealed encrypts heartbeats. Use sha1 with Heartbeat, or with Systole versions that lack sealed
+    /// keys
     #[arg(long, value_enum, default_value_t = Kind::Sealed, ignore_case = true)]
     method: Kind,
-    /// Write it as authkeys, for root alone, unless there is one
+    /// Write the authkeys file, readable only by root, unless it already exists
     #[arg(long)]
     write: bool,
 }
 
-/// What `keys` takes.
+/// Arguments of `systole keys`.
 #[derive(Debug, Clone, Args)]
 pub struct KeysArgs {
-    /// rotate: change to a new key without an outage, or go on with a change [default: show the key of each node]
+    /// rotate: change the key without an outage, or resume an interrupted rotation [default: show the key of each node]
     #[arg(value_enum, ignore_case = true, hide_possible_values = true)]
     action: Option<Action>,
-    /// How frames are protected; a Heartbeat and Systole before sealed keys need sha1
+    /// The key type; sealed encrypts heartbeats. Use sha1 with Heartbeat, or with Systole versions that lack sealed
+    /// keys
     #[arg(long, value_enum, default_value_t = Kind::Sealed, ignore_case = true, requires = "action")]
     method: Kind,
-    /// Take the new key from standard input: the line that the first node has printed
+    /// Read the new key from standard input, as printed by the first node
     #[arg(long, requires = "action", conflicts_with = "method")]
     join: bool,
-    /// How long to wait for the other nodes, in seconds; the pair keeps working at any step
+    /// How long to wait for the peers; the cluster keeps working after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..))]
     wait: u32,
 }
@@ -58,13 +61,13 @@ enum Kind {
 }
 
 impl Kind {
-    fn draw(self, index: u8) -> Result<Key, String> {
+    fn draw(self, index: u8) -> Result<Key> {
         let method = match self {
             Kind::Sealed => Method::Sealed,
             Kind::Sha1 => Method::Sha1,
             Kind::Crc => Method::Crc,
         };
-        let random = random().map_err(|error| format!("cannot make a key: /dev/urandom: {error}"))?;
+        let random = random().context("cannot generate a key from /dev/urandom")?;
         Ok(Key::drawn(index, method, &random))
     }
 }
@@ -78,15 +81,21 @@ pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
     said.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&said, 0))
 }
 
-fn create(text: &str, paths: &Paths) -> Result<String, String> {
+fn create(text: &str, paths: &Paths) -> Result<String> {
     let (directory, path) = (paths.config(), paths.config().join(FILE));
     if path.symlink_metadata().is_ok() {
         let path = path.display();
-        return Err(format!("{path} is there, and stays. To change the key of a running pair: systole keys rotate"));
+        return Err(anyhow!(
+            "{path} already exists and was not changed. To change the key of a running cluster, run: systole \
+             keys rotate"
+        ));
     }
     let store = Store::new(Directory::of_secrets(&directory), Writer::Command);
-    store.replace(FILE, text.as_bytes()).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    Ok(format!("{} has a new key. Copy it to the other node, with its mode: scp -p\n", path.display()))
+    store.replace(FILE, text.as_bytes()).map_err(|error| anyhow!("cannot write {}: {error}", path.display()))?;
+    Ok(format!(
+        "Wrote a new key to {}. Copy the file to the peer with `scp -p`, which keeps its permissions.\n",
+        path.display()
+    ))
 }
 
 /// `systole keys`

@@ -1,5 +1,4 @@
-//! `systole maintenance`: on, off, and how it stands.
-//! Not here: what is left alone meanwhile, and when it is refused (systole-core).
+//! `systole maintenance`: starts, ends or shows maintenance.
 
 use super::ask::report;
 use super::client::{Client, Look};
@@ -14,22 +13,22 @@ use std::time::Duration;
 use systole_core::{Ask, Status};
 use systole_sys::wait::wall_ms;
 
-/// The other nodes have two seconds to confirm it.
+/// Leaves room for the two seconds that the peers have to confirm the request.
 const WITHIN: Duration = Duration::from_secs(10);
 
-/// What `maintenance` takes.
+/// Arguments of `systole maintenance`.
 #[derive(Debug, Clone, Args)]
 pub struct MaintenanceArgs {
-    /// Switch it on or off; without a word: tell how it stands
+    /// Start or end maintenance [default: show the current state]
     #[arg(value_enum, ignore_case = true, value_name = "on|off", hide_possible_values = true)]
     what: Option<Word>,
-    /// With on, only these groups: the name, the address, or a service that only its line has [default: all]
+    /// With on: only these groups, each by name, service address, or a service unique to it [default: all groups]
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
-    /// With on: it ends by itself after that time, as 90m, 1h30m or 3600; 24h at most [default: 1h]
+    /// With on: the duration, such as 90m, 1h30m or 3600 (seconds); at most 24h [default: 1h]
     #[arg(long = "for", value_name = "TIME", value_parser = read_span)]
     span: Option<Duration>,
-    /// With on: the reason, which everybody is told
+    /// With on: the reason, shown in the status and in notifications
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
 }
@@ -51,10 +50,10 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
             act(Ask::Maintain { groups: groups.clone(), for_ms, why }, paths)
         }
         Some(Word::Off) if more => {
-            fail(exit::REFUSED, "refused: there is one maintenance, and `off` ends all of it; it takes nothing more")
+            fail(exit::REFUSED, "refused: `off` ends maintenance for all groups, and takes no further arguments")
         }
         Some(Word::Off) => act(Ask::EndMaintenance, paths),
-        None if more => fail(exit::REFUSED, "refused: to begin one, say: systole maintenance on"),
+        None if more => fail(exit::REFUSED, "refused: these options require `on`: systole maintenance on"),
         None => match Client::of(paths).ask(Look) {
             Ok(seen) => report(Ok(told(&seen.status))),
             Err(error) => fail(exit::NO_DAEMON, error),
@@ -69,47 +68,47 @@ fn act(ask: Ask, paths: &Paths) -> ExitCode {
         failed => return report(failed),
     }
     if begins && let Some(maintenance) = client.ask(Look).ok().and_then(|seen| seen.status.maintenance) {
-        println!("it ends by itself at {}", clock(wall_ms(), maintenance.left_ms));
+        println!("maintenance ends automatically at {}", clock(wall_ms(), maintenance.left_ms));
     }
     ExitCode::SUCCESS
 }
 
-/// How it stands.
+/// Describes the current state of maintenance.
 fn told(status: &Status) -> String {
     let (Some(maintenance), Some(trouble)) = (&status.maintenance, trouble(status)) else {
-        return "there is no maintenance; to begin one: systole maintenance on --for 1h".into();
+        return "maintenance is off; to start it, run: systole maintenance on --for 1h".into();
     };
-    format!("{}\nit ends by itself in {}", trouble.text, span(maintenance.left_ms))
+    format!("{}\nmaintenance ends automatically in {}", trouble.text, span(maintenance.left_ms))
 }
 
-/// A time as people write it: `90m`, `1h30m`, `1 h`, `1.5h`, and seconds where no unit stands.
-fn read_span(text: &str) -> Result<Duration, String> {
-    let bad = |what: &str| format!("{what}; a time is written as 90m, 1h30m or 3600 (seconds)");
+/// Parses a duration such as `90m`, `1h30m`, `1 h` or `1.5h`. A bare number means seconds.
+fn read_span(text: &str) -> anyhow::Result<Duration> {
+    let bad = |what: &str| anyhow::anyhow!("{what}; write a duration as 90m, 1h30m or 3600 (seconds)");
     let words: String = text.to_lowercase().chars().filter(|c| !c.is_whitespace()).collect();
     let (mut rest, mut sum) = (words.as_str(), 0.0);
     while !rest.is_empty() {
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, behind) = rest.split_at(end);
-        let number: f64 = number.parse().map_err(|_| bad("there is no number where one belongs"))?;
+        let number: f64 = number.parse().map_err(|_| bad("expected a number"))?;
         let end = behind.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(behind.len());
         let (unit, behind) = behind.split_at(end);
         sum += number
             * match unit {
                 "s" | "sec" | "secs" | "second" | "seconds" => 1.0,
-                // Alone, or behind a larger unit: 1h30.
+                // A number without a unit means seconds on its own, and minutes after another part, as in `1h30`.
                 "" if sum == 0.0 => 1.0,
                 "" => 60.0,
                 "m" | "min" | "mins" | "minute" | "minutes" => 60.0,
                 "h" | "hr" | "hrs" | "hour" | "hours" => 3600.0,
                 "d" | "day" | "days" => 86_400.0,
-                _ => return Err(bad(&format!("'{unit}' is no unit; s, m, h and d are"))),
+                _ => return Err(bad(&format!("unknown unit '{unit}' (use s, m, h or d)"))),
             };
         rest = behind;
     }
     if words.is_empty() {
-        return Err(bad("nothing stands here"));
+        return Err(bad("the duration is empty"));
     }
-    Duration::try_from_secs_f64(sum).map_err(|_| bad("this is too long"))
+    Duration::try_from_secs_f64(sum).map_err(|_| bad("the duration is too long"))
 }
 
 #[cfg(test)]
@@ -136,15 +135,15 @@ mod tests {
             assert_eq!(read_span(text).unwrap(), Duration::from_secs(s), "{text}");
         }
         for (text, word) in [
-            ("", "nothing"),
-            ("soon", "no number"),
-            ("-1h", "no number"),
-            ("1 week", "'week' is no unit"),
-            ("h", "no number"),
-            ("1..2h", "no number"),
+            ("", "empty"),
+            ("soon", "expected a number"),
+            ("-1h", "expected a number"),
+            ("1 week", "unknown unit 'week'"),
+            ("h", "expected a number"),
+            ("1..2h", "expected a number"),
             ("99999999999999999999999d", "too long"),
         ] {
-            let why = read_span(text).unwrap_err();
+            let why = read_span(text).unwrap_err().to_string();
             assert!(why.contains(word) && why.contains("1h30m"), "{text}: {why}");
         }
     }
@@ -153,7 +152,7 @@ mod tests {
     fn how_it_stands_is_said_with_its_end_and_the_way_out() {
         let mut status = crate::samples::status();
         status.groups[0].name = Some("web".into());
-        assert!(told(&status).contains("there is no maintenance"));
+        assert!(told(&status).contains("maintenance is off"));
         let beta = NodeName::new("beta").unwrap();
         let maintenance = systole_core::status::MaintenanceStatus {
             left_ms: 5_400_000,
@@ -163,7 +162,7 @@ mod tests {
         };
         let text = told(&Status { maintenance: Some(maintenance), ..status });
         for word in
-            ["maintenance of web until ", " (new cable): ", "beta does not heed it", "maintenance off", "1 h 30 min"]
+            ["maintenance of web until ", " (new cable): ", "beta has not confirmed", "maintenance off", "1 h 30 min"]
         {
             assert!(text.contains(word), "{word}: {text}");
         }

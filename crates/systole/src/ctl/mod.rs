@@ -1,5 +1,4 @@
-//! The command line of `systole`: one module a command.
-//! Not here: what the daemon does.
+//! The `systole` command line, with one module for each command.
 
 pub mod check;
 pub mod compat;
@@ -16,6 +15,7 @@ mod diff;
 mod directories;
 mod drill;
 mod fence;
+mod help;
 mod history;
 mod keys;
 mod maintenance;
@@ -32,11 +32,11 @@ mod witness;
 
 use crate::hands;
 use crate::paths::Paths;
-use clap::error::{ContextKind, ContextValue};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-/// Keeps services running on a pair of Linux servers; the successor of Linux-HA Heartbeat.
+/// Keep services running on a pair of Linux servers
 #[derive(Debug, Parser)]
 #[command(name = "systole", version = crate::VERSION, arg_required_else_help = true, infer_subcommands = true)]
 struct CommandLine {
@@ -48,136 +48,163 @@ struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show nodes, links and groups: who owns what, since when, and why
+    /// Show the health of the cluster and where each group runs
     ///
-    /// Exit status: 0 fine, 1 degraded, 2 a group is not served, 3 no daemon runs here. A ping node that does not answer
-    /// is degraded too.
+    /// Exit status: 0 fine, 1 degraded, 2 a group is down, 3 the daemon is not running. An unreachable ping node also
+    /// counts as degraded.
     Status(status::StatusArgs),
-    /// Show the page of status on the terminal, drawn again every second
+    /// Show the detailed status, refreshed every second
     ///
-    /// Exit status: 0 ended, 1 this is no terminal.
+    /// Exit status: 0 success, 1 the output is not a terminal.
     Top(top::TopArgs),
-    /// Explain the last decisions about a group, or all: who has it, why, and how long each stage of the way took
+    /// Explain why a group runs where it does, or why it is down
     ///
-    /// Exit status: 0 told, 1 there is no such group, 3 no daemon runs here.
+    /// Shows the latest decisions, and how long each step took.
+    ///
+    /// Exit status: 0 success, 1 no such group, 3 the daemon is not running.
     #[command(alias = "w")]
     Why(why::WhyArgs),
-    /// Tell what has happened on all nodes, in one order, with the clock of each node
+    /// List recent events from all nodes
     ///
-    /// Exit status: 0 told, 1 refused, 3 no daemon runs here.
+    /// Exit status: 0 success, 1 refused, 3 the daemon is not running.
     History(history::HistoryArgs),
-    /// Serve a page with all that for browsers, and the figures for Prometheus
+    /// Serve the status page and Prometheus metrics
     ///
-    /// Exit status: 0 ended, 1 it could not be served, with the reason.
+    /// Exit status: 0 stopped, 1 the server could not start.
     Web(web::WebArgs),
-    /// Give groups of this node to the other one, and wait until it has them
+    /// Move groups from this node to its peer
     ///
-    /// Exit status: 0 done, 1 refused or failed, with the reason, 3 no daemon runs here.
+    /// Waits until they run there.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     Standby(ask::WhichArgs),
-    /// Take groups from the other node, and wait until they run here
+    /// Move groups to this node
     ///
-    /// Exit status: 0 done, 1 refused or failed, with the reason, 3 no daemon runs here.
+    /// Waits until they run here.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     #[command(alias = "t")]
     Takeover(ask::TakeoverArgs),
-    /// Move one group to a node, and wait until it runs there
+    /// Move one group to a node
     ///
-    /// Exit status: 0 done, 1 refused or failed, with the reason, 3 no daemon runs here.
+    /// Waits until it runs there.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     #[command(alias = "m")]
     Move(ask::MoveArgs),
-    /// End the daemon of this node and leave everything running until it is started again; nothing moves meanwhile
+    /// Restart the daemon while the services keep running
     ///
-    /// The other nodes are told, and wait. Under systemd it is started again after a second. Exit status: 0 it has ended, 1
-    /// refused, with the reason, and nothing has changed, 3 no daemon runs here.
+    /// The peers wait for the daemon instead of failing over. systemd starts it again after a second; without a service
+    /// manager, start it yourself.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     Restart(restart::RestartArgs),
-    /// Have the daemon read its files anew, and start and stop only what has changed in haresources
+    /// Apply configuration changes on this node
     ///
-    /// As restart, after the differences. Exit status: 0 done, 1 refused, with the reason, and nothing has changed, 3 no daemon
-    /// runs here.
+    /// Shows the changes, then restarts the daemon. Only resources that changed in haresources are started or stopped.
+    ///
+    /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     Reload(restart::ReloadArgs),
-    /// Try on the living pair whether the alarm is heard and each node can serve: every group moves, and comes back
+    /// Test notifications and switchover on the live cluster
     ///
-    /// Exit status: 0 passed, 1 refused or not passed, with the reason, 3 no daemon runs here.
+    /// Sends a test notification, then moves each group to its standby and back.
+    ///
+    /// Exit status: 0 passed, 1 refused or failed, 3 the daemon is not running.
     Drill(drill::DrillArgs),
-    /// Have nothing restarted, moved or taken over while somebody works; it ends by itself
+    /// Pause failover for a limited time
     ///
-    /// It holds on all nodes: a machine that dies meanwhile is not taken over. Exit status: 0 done, 1 refused, with the reason, and
-    /// nothing has changed, 3 no daemon runs here.
+    /// Applies to all nodes. Nothing is restarted or moved, even if a node fails.
+    ///
+    /// Exit status: 0 success, 1 refused, 3 the daemon is not running.
     Maintenance(maintenance::MaintenanceArgs),
-    /// Forget the failures of a group, or of all, so that it may be started here again
+    /// Clear recorded failures so that a group can run here again
     ///
-    /// Exit status: 0 done, 1 refused, with the reason, 3 no daemon runs here.
+    /// Exit status: 0 success, 1 refused, 3 the daemon is not running.
     Cleanup(ask::CleanupArgs),
-    /// Check the three files, name every fault, and mend them with --fix
+    /// Check the configuration, and correct it with --fix
     ///
     /// Exit status: 0 fine, 1 warnings, 2 errors.
     Check(check::CheckArgs),
-    /// Print an authkeys with a new key, for a new pair
+    /// Generate an authkeys file for a new cluster
     ///
-    /// Exit status: 0 done, 1 refused, with the reason.
+    /// Exit status: 0 success, 1 refused or failed.
     Keygen(keys::KeygenArgs),
-    /// Show the key of each node, or change it on a running pair in three steps
+    /// Show or rotate the keys of a running cluster
     ///
-    /// Exit status: 0 done, 1 refused or not finished, with the reason, 3 no daemon runs here.
+    /// Exit status: 0 success, 1 refused or not finished, 3 the daemon is not running.
     Keys(keys::KeysArgs),
-    /// Try the witness of ha.cf, prepare it, or be one
+    /// Set up, test or run a witness
     ///
-    /// Exit status: 0 it works, 1 it does not, with the reason.
+    /// Exit status: 0 the witness works, 1 it does not.
     Witness(witness::WitnessArgs),
-    /// Set up, rebuild or remove the replicas that haresources names
+    /// Set up, rebuild or remove a data replica
     ///
-    /// Exit status: 0 done, 1 refused or failed, with the reason.
-    #[command(visible_alias = "replica")]
+    /// `systole copy` is an alias of this command.
+    ///
+    /// Exit status: 0 success, 1 refused or failed.
+    #[command(name = "replica", visible_alias = "copy")]
     Copy(copy::CopyArgs),
-    /// Be the fence-peer handler of DRBD: ask for the right to go on alone with the resource DRBD_RESOURCE
+    /// Act as the fence-peer handler of DRBD
     ///
-    /// Exit status: 4 the other node knows that it is outdated, 7 a witness, a fence or a person has spoken for it, 1 no right.
+    /// Requests the write grant, so that the resource in DRBD_RESOURCE can continue without its replica.
+    ///
+    /// Exit status: 4 the peer knows that its data is stale, 7 granted by a witness, a fence device or an operator, 1
+    /// not granted.
     OutdatePeer,
-    /// Try the devices that switch another node off
+    /// Test the fence devices of a peer
     ///
-    /// Exit status: 0 they work, 1 refused or one does not, with the reason.
+    /// Exit status: 0 all devices work, 1 refused or a device failed.
     Fence(fence::FenceArgs),
-    /// Show the lines of the configuration in which the other nodes differ from this one
+    /// Compare the configuration of this node with its peers
     ///
-    /// Exit status: 0 all the same, 1 some differ, 2 of some node it is not known, 3 no daemon runs here.
+    /// Exit status: 0 identical, 1 different, 2 a node could not be compared, 3 the daemon is not running.
     Diff(diff::DiffArgs),
-    /// Show captured frames: one JSON line each, with the verdict and the fields
+    /// Decode captured heartbeat frames as JSON lines
     ///
     /// Exit status: 0 all accepted, 1 some rejected, 2 a file could not be read.
     Decode(decode::DecodeArgs),
-    /// Play a recording of `systoled --record` again: does this program decide the same?
+    /// Replay a recording and compare the decisions
     ///
-    /// Exit status: 0 identical, 1 a difference, which is shown, 2 the file cannot be played to its end.
+    /// `systoled --record` writes such recordings.
+    ///
+    /// Exit status: 0 identical, 1 different, 2 the file cannot be replayed to its end.
     Replay(rehearse::replay::ReplayArgs),
-    /// Show on this one machine what a pair does: two nodes, real Apache, every failure, measured
+    /// Run a two-node failover demo on this machine
     ///
-    /// Exit status: 0 all as expected, 1 a step failed, 130 interrupted.
+    /// Runs Apache on two nodes, injects failures and measures each outage.
+    ///
+    /// Exit status: 0 passed, 1 a step failed, 130 interrupted.
     Demo(demo::DemoArgs),
-    /// Tell from the files alone what one failure or change would do, moment by moment
+    /// Simulate one failure or configuration change, step by step
     ///
-    /// Exit status: 0, also for bad news; 2 the files have errors, or the words are not understood.
+    /// Reads only the configuration, and does not affect the cluster.
+    ///
+    /// Exit status: 0 simulated, whatever the outcome, 2 invalid configuration or arguments.
     Plan(rehearse::situation::PlanArgs),
-    /// Rehearse every single failure and every pair on the files, and derive the protection level
+    /// Simulate all single and double failures
     ///
-    /// Exit status: 0, also for bad news; 2 the files have errors.
+    /// Also shows the protection level. Reads only the configuration, and does not affect the cluster.
+    ///
+    /// Exit status: 0 simulated, whatever the outcome, 2 invalid configuration.
     Rehearse(rehearse::RehearseArgs),
-    /// Run the node in the foreground; the same as systoled
+    /// Run the daemon in the foreground (same as systoled)
     ///
-    /// Exit status: 0 stopped, 1 it could not run, 6 the files are wrong, 78 there are none yet, at a boot.
+    /// Exit status: 0 stopped, 1 failed, 6 invalid configuration, 78 no configuration at boot.
     Daemon(daemon::DaemonArgs),
-    /// Run what heart starts beside itself
+    /// Run the hands process (started by the daemon)
     #[command(hide = true)]
     Hands,
-    /// Print the definitions of the command lines, for the manual
+    /// Print the command definitions as JSON, to generate the manual
     #[command(hide = true)]
     Definitions,
 }
 
 /// Runs `systole ...`.
 pub fn main() -> ExitCode {
-    let CommandLine { paths, command } =
-        CommandLine::try_parse().unwrap_or_else(|error| without_hidden_commands(error).exit());
+    let CommandLine { paths, command } = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let paths = match command {
-        // What the daemon itself is told is where its files are; the two look also where those of the next one are.
+        // The daemon uses its own options. `restart` and `reload` look up the directories of both the current and the
+        // next daemon.
         Command::Daemon(_) | Command::Hands | Command::Definitions => paths,
         Command::Restart(_) | Command::Reload(_) => paths,
         Command::Witness(ref arguments) if arguments.serves() => paths,
@@ -205,7 +232,7 @@ pub fn main() -> ExitCode {
         Command::Copy(arguments) => copy::run(&arguments, &paths),
         Command::OutdatePeer => copy::outdate_peer(&paths),
         Command::Fence(arguments) => fence::run(&arguments, &paths),
-        Command::Decode(arguments) => decode::main(&arguments, crate::files::keys::of_file),
+        Command::Decode(arguments) => decode::main(&arguments),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Plan(arguments) => rehearse::situation::run(&arguments, &paths),
@@ -216,19 +243,11 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Removes the internal commands from those that clap suggests for an unknown one.
-fn without_hidden_commands(mut error: clap::Error) -> clap::Error {
-    let Some(ContextValue::Strings(mut names)) = error.get(ContextKind::SuggestedSubcommand).cloned() else {
-        return error;
-    };
-    let program = CommandLine::command();
-    names.retain(|name| !program.find_subcommand(name).is_some_and(clap::Command::is_hide_set));
-    if names.is_empty() {
-        error.remove(ContextKind::SuggestedSubcommand);
-    } else {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(names));
-    }
-    error
+fn parse(arguments: impl Iterator<Item = OsString>) -> Result<CommandLine, clap::Error> {
+    let mut program = help::grouped(CommandLine::command());
+    let matches =
+        program.try_get_matches_from_mut(arguments).map_err(|error| help::without_hidden_commands(error, &program))?;
+    CommandLine::from_arg_matches(&matches).map_err(|error| error.format(&mut program))
 }
 
 #[cfg(test)]
@@ -249,8 +268,14 @@ mod tests {
             let line = ["systole", "--run-dir", "/x"].iter().chain(words);
             assert!(CommandLine::try_parse_from(line).is_ok(), "{words:?}");
         }
-        for words in ["m web beta", "maintenance", "maintenance ON", "maintenance on web mail --for 1h30m --why cable"]
-        {
+        for words in [
+            "copy setup",
+            "replica setup",
+            "m web beta",
+            "maintenance",
+            "maintenance ON",
+            "maintenance on web mail --for 1h30m --why cable",
+        ] {
             assert!(CommandLine::try_parse_from(["systole"].into_iter().chain(words.split(' '))).is_ok(), "{words}");
         }
         assert!(CommandLine::try_parse_from(["systole", "maintenance", "on", "--for", "soon"]).is_err());

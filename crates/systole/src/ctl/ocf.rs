@@ -1,5 +1,5 @@
-//! For `systole check`: compares the arguments of OCF agents with the parameters in their metadata. Metadata can be wrong, so all
-//! findings are warnings. Not here: the form name=value (systole-config), `validate-all` (check/preflight.rs).
+//! For `systole check`: compares the arguments of OCF agents with the parameters in their metadata. Metadata can be
+//! wrong, so all findings are warnings.
 
 use crate::hands::agent::environment::Environment;
 use crate::hands::agent::ocf::{Ocf, Parameter};
@@ -11,6 +11,7 @@ use systole_config::{Configuration, Diagnostic, FileKind, ResourceKind, Severity
 /// The OCF shell library and the cluster manager define these for every agent.
 const COMMON_PREFIXES: [&str; 3] = ["trace_", "CRM_meta_", "OCF_"];
 
+/// Returns a warning for each unknown or missing parameter of an OCF agent.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
     let (path, environment) = (configuration.directory.join("haresources"), Arc::new(Environment::new(configuration)));
@@ -30,10 +31,13 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     found
 }
 
-/// Names no value, because that may be a password.
+/// Lists unknown and missing parameters. Values are omitted, because they may be passwords.
 fn problems(arguments: &[String], parameters: &[Parameter]) -> Vec<String> {
     let given: Option<Vec<&str>> = arguments.iter().map(|argument| Some(argument.split_once('=')?.0)).collect();
-    let Some(given) = given.filter(|_| !parameters.is_empty()) else { return Vec::new() };
+    let Some(given) = given else { return Vec::new() };
+    if parameters.is_empty() {
+        return Vec::new();
+    }
     let is_known = |name: &str| {
         parameters.iter().any(|parameter| parameter.name == name)
             || COMMON_PREFIXES.iter().any(|prefix| name.starts_with(prefix))

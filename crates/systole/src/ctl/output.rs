@@ -1,26 +1,25 @@
-//! What a command has found out, written as a whole.
-//! Not here: what it says.
+//! Writes the result or the error of a command.
 
 use std::io::{ErrorKind, Write as _};
 use std::process::ExitCode;
 
-/// The answer could not be written: an empty file must not pass for good news.
+/// The exit status when the output cannot be written, so that an empty file is not mistaken for success.
 const UNWRITTEN: u8 = 74;
 
-/// Writes it to standard output. `code`: the exit status, from which a closed pipe (`| head`) takes nothing.
+/// Writes the text to standard output and returns `code`. A closed pipe (`| head`) is not an error.
 pub fn tell(text: &str, code: u8) -> ExitCode {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
-            eprintln!("systole: cannot write the answer: {error}");
+            eprintln!("systole: cannot write the output: {error}");
             ExitCode::from(UNWRITTEN)
         }
         _ => ExitCode::from(code),
     }
 }
 
-/// Says on standard error why the command has failed.
+/// Prints the error and its causes to standard error, and returns `code`.
 pub fn fail(code: u8, why: impl std::fmt::Display) -> ExitCode {
-    eprintln!("systole: {why}");
+    eprintln!("systole: {why:#}");
     ExitCode::from(code)
 }

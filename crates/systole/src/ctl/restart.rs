@@ -1,5 +1,5 @@
-//! `systole restart` and `reload`: the daemon ends, all that it holds runs on, and the next one reads the files as they are.
-//! Not here: what differs (changes.rs), what the other nodes are told (systole-core), what is done about it (hands).
+//! `systole restart` and `reload`: the daemon exits while its services keep running, and the next daemon reads the
+//! current configuration. See changes.rs for the preview of the changes.
 
 use super::ask::report;
 use super::client::{Client, ClientError, Look, ReadKeys};
@@ -20,40 +20,40 @@ use systole_config::unknown_fence_nodes;
 use systole_core::status::NodeStatus;
 use systole_core::{Ask, ClaimState, NodeName, Status};
 
-/// The file of the keys, which a running daemon reads anew.
+/// The key file, which a running daemon can reload without a restart.
 const KEYS: &str = "authkeys";
-/// The daemon answers within two seconds, and ends within ten more.
+/// The daemon responds within two seconds, and exits within ten more.
 const GONE_WITHIN: Duration = Duration::from_secs(12);
-/// How long the other nodes wait for it by default.
+/// How long the peers wait for the new daemon by default.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
-/// A few beats, also slow ones. Before the others have heard the next daemon they refuse to restart theirs.
+/// Time for a few heartbeats. Peers refuse their own restart until they have received one from the new daemon.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 const LOOK: Duration = Duration::from_millis(20);
 
-/// What `restart` takes.
+/// Arguments of `systole restart`.
 #[derive(Debug, Clone, Args)]
 pub struct RestartArgs {
-    /// The daemon is there again within this many seconds, 60 and initdead at most; later the other node takes
-    /// over [default: 30, or initdead]
+    /// How long the peers wait for the daemon before they take over; at most 60 and at most initdead [default: 30, or
+    /// initdead if less]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
     within: Option<u32>,
 }
 
-/// What `reload` takes.
+/// Arguments of `systole reload`.
 #[derive(Debug, Clone, Args)]
 pub struct ReloadArgs {
-    /// Only say what would be started and stopped
+    /// Only show what would be started and stopped
     #[arg(long)]
     dry_run: bool,
-    /// Also when something that runs has to be restarted for it
+    /// Allow running services to be restarted
     #[arg(long, conflicts_with = "dry_run")]
     restart: bool,
-    /// Do not wait until the daemon is there again: for systemd, which starts it only after that
+    /// Do not wait for the new daemon (for systemd, which starts it only after this command exits)
     #[arg(long, conflicts_with = "dry_run")]
     no_wait: bool,
 }
 
-/// The daemon that runs, and the directories by which the next one starts.
+/// The directories of the running daemon and of the next one.
 struct Change {
     now: Paths,
     next: Paths,
@@ -61,10 +61,11 @@ struct Change {
 
 impl Change {
     /// # Errors
-    /// The exit status, after the reason was said: no daemon runs, or the next one would read other files than those named.
+    /// Prints the reason and returns the exit status if no daemon is running, or the next one would not use
+    /// `--config-dir`.
     fn of(paths: &Paths, only_say: bool) -> Result<Change, ExitCode> {
         let now = directories::of_daemon(paths.clone());
-        // Where nobody runs, or may be asked, that matters more than any file.
+        // Report an unreachable daemon before any configuration problem.
         if let (false, Err(error)) = (only_say, Client::of(&now).reach()) {
             return Err(report(Err(error)));
         }
@@ -80,10 +81,11 @@ impl Change {
         if let Some(named) = &paths.config_dir {
             let named = named.display();
             return Err(refused(&format!(
-                "refused: the daemon reads {reads}, and not {named}: copy the files there first"
+                "refused: the daemon reads its configuration from {reads}, not from {named}; copy the files \
+                 there first"
             )));
         }
-        println!("from then on the files of {reads} count, as the unit says");
+        println!("the new daemon will read its configuration from {reads}, as set in its systemd unit");
         Ok(Change { now, next })
     }
 }
@@ -94,37 +96,39 @@ pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
         Ok(change) => change,
         Err(code) => return code,
     };
-    // The daemon says what it is, as the files may have changed since it began.
+    // Ask the daemon whether it is a witness, because the configuration may have changed since it started.
     if let Err(ClientError::Witness(_)) = Client::of(&now).ask(Look) {
         return restart_witness(&now, &next);
     }
     match changes::of_restart(&next) {
         Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
-        Err(why) => return refused(&why),
+        Err(why) => return output::fail(exit::REFUSED, why),
     }
     renew(arguments.within, true, &now)
 }
 
-/// A witness holds nothing, so nobody has to wait for it. But it has no copy of its last good files.
+/// Restarts a witness. It runs no groups, so no node has to wait for it. Its configuration is checked first, because it
+/// keeps no last valid copy.
 fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
-    // To anybody else its keys would seem to be wrong.
+    // Other users cannot read authkeys, so the configuration would appear invalid.
     if !rustix::process::geteuid().is_root() {
         return refused("only root may restart this witness: run this with sudo");
     }
     let mut read = Duties::below(next.config()).changes().into_iter();
     if let Some((directory, _)) = read.find(|(_, duty)| matches!(duty, Some(Err(_)))) {
         return refused(&format!(
-            "refused: the files in {} have errors, so this witness would not answer that pair again; see systole check",
+            "refused: the configuration in {} has errors, so this witness would stop serving that cluster; see \
+             systole check",
             directory.display()
         ));
     }
     let Some(manager) = running::pid(&now.run_dir).and_then(Manager::of) else {
-        return refused("this machine is a witness, and no service manager runs it: end systoled, and start it again");
+        return refused("this witness is not run by a service manager; stop systoled and start it again manually");
     };
     let words @ [program, arguments @ ..] = manager.command("restart");
     match Command::new(program).args(arguments).status() {
-        Ok(status) if status.success() => output::tell("this witness was restarted; nothing moves by that\n", 0),
-        Ok(_) => refused(&format!("it was not restarted; look at: {}", manager.command("status").join(" "))),
+        Ok(status) if status.success() => output::tell("the witness was restarted; no group is affected\n", 0),
+        Ok(_) => refused(&format!("the witness could not be restarted; see: {}", manager.command("status").join(" "))),
         Err(error) => refused(&format!("cannot run {}: {error}", words.join(" "))),
     }
 }
@@ -136,26 +140,26 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         Err(code) => return code,
     };
     if crate::witness::duties::are_of_this_machine(&next) {
-        println!("this machine is a witness, which reads changed files by itself");
+        println!("this machine is a witness, which reloads its configuration automatically");
         return ExitCode::SUCCESS;
     }
     let work = match changes::of_restart(&next) {
         Ok(work) => work,
-        Err(why) => return refused(&why),
+        Err(why) => return output::fail(exit::REFUSED, why),
     };
     if let Some(name) = new_unknown_fence_node(&now, &next) {
         return refused(&format!(
-            "refused: a new fence line is for `{}`, which is no node of this cluster, so it would switch nothing off. Nothing \
-             has changed; see systole check",
+            "refused: a new fence line is for `{}`, which is not a node of this cluster. Nothing was changed; \
+             see systole check",
             clean(&name, 100)
         ));
     }
     let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
         && running::goes_by_these(&next) == Some(true);
     if keys_alone {
-        println!("only {KEYS} has changed since the daemon began: it reads that anew, and goes on");
+        println!("only {KEYS} has changed; the daemon reloads it without a restart");
     } else if work.lines.is_empty() {
-        println!("no service is started or stopped by that");
+        println!("no service will be started or stopped");
     }
     work.lines.iter().for_each(|line| println!("{line}"));
     if arguments.dry_run {
@@ -167,10 +171,11 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
     if !work.interrupts.is_empty() && !arguments.restart {
         if !is_standby_for(&work.interrupts, &now) {
             return refused(
-                "refused: something that runs would be restarted, and nothing has changed. If it may: systole reload --restart",
+                "refused: a running service would be restarted. Nothing was changed; to allow it, run: systole \
+                 reload --restart",
             );
         }
-        println!("this node is the standby for that, so nothing is restarted here");
+        println!("this node is the standby for those groups, so nothing is restarted here");
     }
     let code = renew(None, !arguments.no_wait, &now);
     if !arguments.no_wait {
@@ -179,13 +184,13 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
     code
 }
 
-/// Does the daemon confirm that none of these groups runs here, or is about to?
+/// Returns true if the daemon confirms that none of these groups runs here or is about to.
 fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
     let Ok(seen) = Client::of(paths).ask(Look) else { return false };
     keys.iter().all(|key| seen.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
 }
 
-/// The name in a fence line that is for no node. Such a line that the daemon runs with already does not block other changes.
+/// Returns the unknown node name in a newly added fence line. Such lines that are already in use do not block a reload.
 fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
     let before = unknown_fence_nodes(&accepted::text(&now.state_dir, "ha.cf")?);
     let after = unknown_fence_nodes(&surroundings::sources(next).ha_cf.ok()?.text);
@@ -193,10 +198,13 @@ fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
     after.iter().find(|name| count(&after, name) > count(&before, name)).cloned()
 }
 
-/// People who change files on one machine forget the other one.
+/// Reminds the operator of peers whose configuration differs.
 fn name_others(paths: &Paths) {
     for node in nodes(paths).filter(|node| node.same_configuration == Some(false)) {
-        println!("{0} still runs by other files: copy them there, then on {0}: systole reload", node.name);
+        println!(
+            "{0} still uses a different configuration; copy this one there, then run on {0}: systole reload",
+            node.name
+        );
     }
 }
 
@@ -212,34 +220,36 @@ fn renew(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
         Ok(said) => said,
         failed => return report(failed),
     };
-    // Where a service manager does that, nobody has to be told to.
-    println!("{}", said.strip_suffix(": start it again before that").filter(|_| manager.is_some()).unwrap_or(&said));
-    // The next line of a script may start a daemon, and must not find this one still there.
+    println!("{}", exit_message(&said, manager));
+    // Wait for the exit, because a calling script may start a new daemon next.
     comes(GONE_WITHIN, || !heart_lives(paths));
-    let Some(manager) = manager.filter(|_| wait) else { return ExitCode::SUCCESS };
+    if !wait {
+        return ExitCode::SUCCESS;
+    }
+    let Some(manager) = manager else { return ExitCode::SUCCESS };
     let within = within.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
     if !comes(within, || looks_after_all(paths)) {
         return refused(&format!(
-            "it has not come back in time, and the other node takes over; look at: {}",
+            "the daemon did not restart in time, so the peer will take over; see: {}",
             manager.command("status").join(" ")
         ));
     }
     comes(HEARD_WITHIN, || others.iter().all(|node| hearing(paths).contains(node)));
-    println!("it is there again");
+    println!("the daemon is running again");
     ExitCode::SUCCESS
 }
 
-/// The other nodes that hear the daemon of this one.
+/// Returns the peers that receive this node's heartbeats.
 fn hearing(paths: &Paths) -> Vec<NodeName> {
     nodes(paths).filter(|node| node.hears_us == Some(true)).map(|node| node.name).collect()
 }
 
-/// None while no daemon answers.
+/// Returns the status of all nodes, or nothing if the daemon does not respond.
 fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
     Client::of(paths).ask(Look).into_iter().flat_map(|seen| seen.status.nodes)
 }
 
-/// The next daemon answers, and knows of each group whether it runs here.
+/// Returns true once the new daemon responds and has inspected every group.
 fn looks_after_all(paths: &Paths) -> bool {
     let looked = |status: &Status| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
     Client::of(paths).ask(Look).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
@@ -256,9 +266,24 @@ fn comes(within: Duration, condition: impl Fn() -> bool) -> bool {
     false
 }
 
-/// Its lock is taken. One that systemd has started again meanwhile is as good as the old one gone, and is waited for no
-/// longer than that.
+/// Returns true while a heart process holds its lock. That may already be the new daemon, so the caller's wait is
+/// limited.
 fn heart_lives(paths: &Paths) -> bool {
     let Ok(file) = std::fs::OpenOptions::new().write(true).open(paths.run_dir.join("heart.lock")) else { return false };
     rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockShared).is_err()
+}
+
+/// Adds advice to the daemon's response if no service manager will start the next daemon.
+fn exit_message(response: &str, manager: Option<Manager>) -> String {
+    match manager {
+        Some(_) => response.to_owned(),
+        None => format!("{response}\nno service manager runs systoled here: start it again before that"),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn manual_start_is_advised_only_without_a_service_manager() {
+    assert_eq!(exit_message("exiting", Some(Manager::Systemd)), "exiting");
+    assert!(exit_message("exiting", None).ends_with("start it again before that"));
 }

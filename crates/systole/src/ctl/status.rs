@@ -1,11 +1,12 @@
-//! `systole status`: asks the daemon of this machine and shows what it knows.
-//! Not here: the verdict (verdict), the page for people (page).
+//! `systole status`: queries the local daemon and prints the result. See the `verdict` module for what counts as a
+//! problem.
 
 mod fences;
 mod groups;
 pub mod keys;
 mod page;
 mod seen;
+mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -17,20 +18,21 @@ use crate::exit;
 use crate::paths::Paths;
 use crate::protocol::level::{Faults, ProtectionLevel};
 use crate::text::clean;
-use crate::verdict::{with_names, worst};
+use crate::verdict::worst;
+use anyhow::anyhow;
 use clap::Args;
 use page::Style;
 pub use page::limit_words;
 pub use seen::Seen;
 use std::process::ExitCode;
 
-/// What `status` takes.
+/// Arguments of `systole status`.
 #[derive(Debug, Clone, Args)]
 pub struct StatusArgs {
-    /// One JSON object instead of the page
+    /// Print JSON
     #[arg(long)]
     json: bool,
-    /// Also show the key in use and the statistics of heartbeat gaps
+    /// Also show links, safeguards, keys, heartbeat statistics and how to raise the protection level
     #[arg(long)]
     verbose: bool,
 }
@@ -48,26 +50,32 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     let text = if arguments.json {
         seen.json(&troubles, level.ok().and_then(|level| level.detail).as_ref())
     } else {
-        let level = with_names(&level.map_or_else(|why| why, |level| level.text), &seen.status);
-        terminal::fit(&format!(
-            "{}\n{level}\n",
-            page_of(&seen, Style { colour: terminal::colour(), verbose: arguments.verbose })
-        ))
+        let level = match level {
+            Ok(level) if arguments.verbose => level.text,
+            Ok(level) => summary::level(&level),
+            Err(error) => format!("Protection level unknown: {error:#}"),
+        };
+        let colour = terminal::colour();
+        let page = if arguments.verbose {
+            page_of(&seen, Style { colour, verbose: true }) + "\n"
+        } else {
+            summary::summary(&seen, colour)
+        };
+        terminal::fit(&format!("{page}{level}\n"))
     };
     output::tell(&text, code)
 }
 
-/// The protection level, or a line that says why there is none.
-fn level(seen: &Seen, paths: &Paths) -> Result<ProtectionLevel, String> {
-    let level = match (&seen.level, &seen.no_level) {
+/// Returns the protection level from the daemon, or derives it from the configuration if the daemon sent none.
+fn level(seen: &Seen, paths: &Paths) -> anyhow::Result<ProtectionLevel> {
+    match (&seen.level, &seen.no_level) {
         (Some(level), _) => Ok(level.clone()),
-        (None, Some(why)) => Err(clean(why, 1000)),
+        (None, Some(why)) => Err(anyhow!(clean(why, 1000))),
         _ => of_files(paths, &seen.status.node, Faults::of(&seen.status, &seen.found, &seen.fences)),
-    };
-    level.map_err(|why| format!("Protection level not derived: {why}"))
+    }
 }
 
-/// The page, without the protection level.
+/// Renders the detailed status for `systole top`, without statistics or the protection level.
 pub fn for_people(seen: &Seen, colour: bool) -> String {
     page_of(seen, Style { colour, verbose: false })
 }

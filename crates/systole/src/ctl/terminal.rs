@@ -1,34 +1,34 @@
-//! What standard output can show: colours, letters beyond ASCII, how many columns.
-//! Not here: what is shown.
+//! Detects the terminal's colour support, encoding and size, and wraps text to fit.
 
 use std::io::{IsTerminal, stdout};
 use unicode_width::UnicodeWidthChar;
 
+/// Returns true if standard output should use colour.
 pub fn colour() -> bool {
     stdout().is_terminal()
         && std::env::var_os("NO_COLOR").is_none()
         && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// By the locale. Where none is set, UTF-8 is assumed, as `systemctl` does.
+/// Returns true if the locale uses UTF-8. Like `systemctl`, assumes so if no locale is set.
 pub fn is_utf8() -> bool {
     let set = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let locale = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().find_map(set);
     locale.is_none_or(|locale| locale.to_lowercase().replace('-', "").contains("utf8"))
 }
 
-/// Columns and rows. Nothing for a pipe, or a serial console that does not know them.
+/// Returns the columns and rows, or `None` for a pipe or a serial console of unknown size.
 pub fn size() -> Option<(usize, usize)> {
     let size = rustix::termios::tcgetwinsize(stdout()).ok().filter(|size| size.ws_col > 0)?;
     Some((size.ws_col.into(), size.ws_row.into()))
 }
 
-/// The text for this terminal. Lines for a pipe stay whole, so that `grep` finds them.
+/// Wraps the text to the terminal's width. Piped output is not wrapped, so that `grep` sees whole lines.
 pub fn fit(text: &str) -> String {
     size().map_or_else(|| text.to_owned(), |(columns, _)| wrap(text, columns))
 }
 
-/// Each letter with the columns that it takes; those of a colour take none.
+/// Returns each character with its display width, which is zero within colour sequences.
 fn letters(text: &str) -> impl Iterator<Item = (char, usize)> {
     text.chars().scan(false, |in_colour, letter| {
         let hidden = *in_colour || letter == '\x1b';
@@ -37,11 +37,12 @@ fn letters(text: &str) -> impl Iterator<Item = (char, usize)> {
     })
 }
 
+/// Returns the display width of the text in columns.
 pub fn width(text: &str) -> usize {
     letters(text).map(|(_, columns)| columns).sum()
 }
 
-/// Breaks long lines between their cells, which two blanks separate, or else between words.
+/// Wraps long lines, preferably between cells (separated by two spaces) and otherwise between words.
 pub fn wrap(text: &str, columns: usize) -> String {
     let line = |line| if width(line) <= columns { format!("{line}\n") } else { broken(line, columns) + "\n" };
     text.lines().map(line).collect()
@@ -49,7 +50,7 @@ pub fn wrap(text: &str, columns: usize) -> String {
 
 fn broken(line: &str, columns: usize) -> String {
     let indent = line.len() - line.trim_start().len();
-    // The last cell goes on below its own beginning, if that leaves room.
+    // Align continuation lines with the start of the last cell, if that leaves enough room.
     let last = line.rfind("  ").map(|at| at + 2).filter(|at| *at > indent && width(&line[..*at]) <= columns / 3);
     let (head, rest) = line.split_at(last.unwrap_or(indent));
     let hang = last.map_or(indent + 2, |_| width(head)).min(columns / 2);

@@ -1,5 +1,4 @@
-//! `systole top`: the page of `status`, drawn again every second on the terminal.
-//! Not here: what the page shows (status).
+//! `systole top`: shows the detailed status full-screen and refreshes it periodically.
 
 mod keys;
 
@@ -15,21 +14,21 @@ use std::io::{IsTerminal, Write, stdin, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// Hands gives up on heart after 2 s.
+/// Longer than the 2 s that the hands process waits for the heart process.
 const WITHIN: Duration = Duration::from_secs(3);
-/// Where a terminal does not say how large it is.
+/// The size assumed for a terminal that does not report one.
 const USUAL: (usize, usize) = (80, 24);
-/// A screen of its own, on which long lines are cut; and back to the one before.
+/// Escape sequences that enter and leave the alternate screen, with line wrapping and the cursor turned off.
 const ENTER: &str = "\x1b[?1049h\x1b[?7l\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?7h\x1b[?1049l";
 
-/// What `top` takes.
+/// Arguments of `systole top`.
 #[derive(Debug, Clone, Args)]
 pub struct TopArgs {
-    /// Seconds between two pictures
+    /// The refresh interval
     #[arg(long, value_name = "SECONDS", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=3600))]
     every: u32,
-    /// End after this many pictures [default: at the key q]
+    /// Exit after this many refreshes [default: when q is pressed]
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 }
@@ -37,7 +36,7 @@ pub struct TopArgs {
 /// `systole top`
 pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
     if !stdout().is_terminal() {
-        eprintln!("systole: top draws on a terminal; for a file or a program: systole status, systole status --json");
+        eprintln!("systole: top needs a terminal; in a script, use systole status or systole status --json");
         return ExitCode::from(exit::REFUSED);
     }
     let _screen = Screen::enter();
@@ -60,7 +59,7 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
     }
 }
 
-/// What is known now. A daemon that does not answer may be there again in the next moment.
+/// Returns the current status, or the error. An error does not end `top`, because the daemon may come back.
 fn picture(paths: &Paths) -> String {
     match Client::of(paths).within(WITHIN).ask(Look) {
         Ok(seen) => status::for_people(&seen, terminal::colour()),
@@ -68,7 +67,8 @@ fn picture(paths: &Paths) -> String {
     }
 }
 
-/// Draws the verdict, and below it the other lines from `first` on, which is kept within the text. Gives how many of them fit.
+/// Draws the verdict and, below it, the remaining lines from the scroll position `first`, which is clamped. Returns how
+/// many of those lines fit.
 fn draw(text: &str, first: &mut usize) -> usize {
     let (columns, rows) = terminal::size().unwrap_or(USUAL);
     let text = terminal::wrap(text, columns);
@@ -76,27 +76,27 @@ fn draw(text: &str, first: &mut usize) -> usize {
     *first = others.saturating_sub(room).min(*first);
     let mut out = String::from("\x1b[H");
     for line in text.lines().take(1).chain(text.lines().skip(1 + *first).take(room)) {
-        // Erasing behind a full line would take its last letter.
+        // Erasing to the end of a full line would delete its last character.
         out.extend([line, if terminal::width(line) < columns { "\x1b[K" } else { "" }, "\r\n"]);
     }
     out += "\x1b[0m\x1b[J";
     if others > room {
-        out += &format!("{}-{} of {others}: arrows scroll, q ends", *first + 1, *first + room);
+        out += &format!("{}-{} of {others}: arrows scroll, q quits", *first + 1, *first + room);
     }
     let mut to = stdout().lock();
-    // A terminal that is gone ends the next wait.
+    // If the terminal is gone, the next read of a key ends the program.
     let _ = to.write_all(out.as_bytes()).and_then(|()| to.flush());
     room
 }
 
-/// The terminal as it was before, given back when this is dropped.
+/// Restores the terminal's previous state on drop.
 struct Screen(Option<Termios>);
 
 impl Screen {
     fn enter() -> Screen {
         let before = tcgetattr(stdin()).ok();
         if let Some(mut now) = before.clone() {
-            // Keys are read one by one, Ctrl-C too: the screen has to be given back before the end.
+            // Read keys unbuffered, including Ctrl-C, so that the terminal is restored before exit.
             now.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG);
             let _ = tcsetattr(stdin(), OptionalActions::Now, &now);
         }

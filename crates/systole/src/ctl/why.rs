@@ -1,5 +1,4 @@
-//! `systole why`: who has a group, why, and how it came to that, moment by moment.
-//! Not here: the facts (daemon), the page of sentences and times (telling).
+//! `systole why`: explains where each group runs, why, and how long each step took.
 
 mod telling;
 #[cfg(test)]
@@ -20,12 +19,12 @@ use std::process::ExitCode;
 use systole_core::Status;
 use systole_core::status::GroupStatus;
 
-/// What `why` takes.
+/// Arguments of `systole why`.
 #[derive(Debug, Clone, Args)]
 pub struct WhyArgs {
-    /// The group: its name, its address, a service that only its line has; all when absent
+    /// A group's name, its service address, or a service unique to it [default: all groups]
     group: Option<String>,
-    /// One JSON object instead of sentences
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
@@ -64,14 +63,14 @@ fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)
     let maintenance = trouble(status).map(|maintenance| clean(&maintenance.text, 1000) + ".\n\n");
     let old = telling::old(age_ms) + &maintenance.unwrap_or_default();
     if groups.is_empty() {
-        return old + "haresources names no group.\n";
+        return old + "No group is configured in haresources.\n";
     }
     let told = groups.iter().map(|(group, known)| telling::group(group, *known, findings, status));
     let told: Vec<String> = told.collect();
     old + &told.join("\n")
 }
 
-/// One group for programs. Keys are only ever added.
+/// Returns the JSON for one group, newest decision first. Keys may be added, but never changed or removed.
 fn object(group: &GroupStatus, known: Option<&OfGroup>) -> Value {
     let decisions: Vec<Value> = known.iter().flat_map(|known| known.records.iter().rev()).map(decision).collect();
     json!({
@@ -86,7 +85,7 @@ fn object(group: &GroupStatus, known: Option<&OfGroup>) -> Value {
     })
 }
 
-/// The newest decision comes first. Times of its stages count from the first of them, in milliseconds.
+/// Returns the JSON for one decision. Times are in milliseconds since its first stage.
 fn decision(record: &Record) -> Value {
     let stages = record.in_order();
     let first = stages.first().map_or(0, |stage| stage.at_ns);
@@ -111,7 +110,7 @@ fn decision(record: &Record) -> Value {
     })
 }
 
-/// From that stage to the last of the first answers, once all that was started has answered.
+/// Returns the nanoseconds from a stage until the last service passed its first health check.
 fn between(record: &Record, from: Mark) -> Option<u64> {
     let stages = record.in_order();
     let from = stages.iter().find(|stage| stage.mark == from)?.at_ns;
@@ -119,7 +118,7 @@ fn between(record: &Record, from: Mark) -> Option<u64> {
     Some(answered.saturating_sub(from))
 }
 
-/// With three digits behind the point.
+/// Converts nanoseconds to milliseconds, with three decimal places.
 #[allow(clippy::cast_precision_loss, reason = "a span in microseconds is far below 2^52")]
 fn ms(ns: u64) -> f64 {
     (ns / 1000) as f64 / 1000.0

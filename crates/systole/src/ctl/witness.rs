@@ -1,5 +1,4 @@
-//! `systole witness`: tries the third voice of ha.cf, prepares it, or is one.
-//! Not here: what `status` and `check` say on a witness machine (witness/here.rs), making keys (witness/setup.rs).
+//! `systole witness`: tests, sets up or runs a witness.
 
 pub mod here;
 mod setup;
@@ -15,6 +14,7 @@ use crate::media::witness::Place;
 use crate::paths::Paths;
 use crate::time::span;
 use crate::witness::duties;
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use rustix::event::{PollFd, PollFlags};
 use std::process::ExitCode;
@@ -23,10 +23,11 @@ use systole_config::{Configuration, Severity, Witness};
 use systole_sys::wait;
 use systole_wire::{Keys, Session, Stamp};
 
-/// A machine is asked this often, and gets this long each time.
+/// The number of attempts to reach a witness machine, and the timeout of each.
 const TRIES: u32 = 10;
 const TRY: Duration = Duration::from_millis(200);
 
+/// Arguments of `systole witness`.
 #[derive(Debug, Args)]
 pub struct WitnessArgs {
     #[command(subcommand)]
@@ -35,25 +36,27 @@ pub struct WitnessArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Test the witness of ha.cf: does it answer in time, and does only one of two writers get a name in a store?
+    /// Check that the witness answers in time and, for a witness store, that it creates entries atomically
     Test,
-    /// Make what this node needs to reach it: the folder, a key for SSH that can do nothing else, the credentials of a store
+    /// Set up this node's access to the witness: its directory, a restricted SSH key, or credentials
     Setup,
-    /// Be the witness of the pair of these files, and of those in witness.d, whatever this machine is called
+    /// Run as the witness for this configuration and those in witness.d, regardless of the host name
     Serve,
 }
 
 impl WitnessArgs {
+    /// Returns true for `systole witness serve`.
     pub fn serves(&self) -> bool {
         matches!(self.command, Command::Serve)
     }
 }
 
+/// Runs `systole witness`.
 pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
     let (tried, next) = match arguments.command {
         Command::Serve => return crate::witness::run(paths),
         Command::Setup => {
-            (set_up(paths), "Do the same on the other node. Then, on one after the other: systole reload\n")
+            (set_up(paths), "Do the same on the peer. Then run on each node, one at a time: systole reload\n")
         }
         Command::Test => {
             (of_files(paths).and_then(|(witness, files)| test(&witness, &files.configuration, files.keys)), "")
@@ -62,17 +65,17 @@ pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
     tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&format!("{said}\n{next}"), 0))
 }
 
-/// Prepares it, tries it, and says how it answers.
-pub fn set_up(paths: &Paths) -> Result<String, String> {
+/// Sets up and tests the witness, and returns a description of the result.
+pub fn set_up(paths: &Paths) -> Result<String> {
     let (witness, Files { configuration, keys, .. }) = of_files(paths)?;
     setup::run(&witness, &configuration)?;
     test(&witness, &configuration, keys)
 }
 
-fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {
+fn of_files(paths: &Paths) -> Result<(Witness, Files)> {
     if duties::are_of_this_machine(paths) {
-        return Err(
-            "this machine is the witness: it needs only `systemctl enable --now systoled`; run this on a node".into()
+        bail!(
+            "this machine is the witness and only needs `systemctl enable --now systoled`; run this command on a node"
         );
     }
     let Looked { found, files } = files::look(paths);
@@ -80,62 +83,65 @@ fn of_files(paths: &Paths) -> Result<(Witness, Files), String> {
         .iter()
         .filter(|found| found.severity == Severity::Error)
         .for_each(|error| eprintln!("{}", check::render(error)));
-    let files =
-        files.and_then(|files| if files.instead.is_some() { Err("mend the files first".into()) } else { Ok(files) })?;
+    let files = files?;
+    ensure!(files.instead.is_none(), "fix the configuration errors first");
     match files.configuration.witness.clone() {
         Some(witness) => Ok((witness, files)),
         None if files.configuration.core.third.is_some() => {
-            Err("the third node is the third voice: systole status".into())
+            bail!("a cluster of three nodes needs no witness; systole status shows its quorum")
         }
-        None => Err("ha.cf names no witness: add `#@ witness NAME`, or `#@ witness ssh:USER@HOST/FOLDER`".into()),
+        None => bail!("ha.cf has no witness; add `#@ witness NAME` or `#@ witness ssh:USER@HOST/DIRECTORY`"),
     }
 }
 
-fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String, String> {
+fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String> {
     if let Ok(Some(dependence)) = block_on(async { Ok(witness_host::find(configuration, Vec::new()).await) }) {
-        return Err(dependence);
+        bail!(dependence);
     }
     let (name, took) = match (witness, Place::of(configuration)) {
         (Witness::Folder(folder), _) => {
-            (folder.to_string(), race_in(folder, configuration).map_err(|why| why.to_string()))
+            (folder.to_string(), race_in(folder, configuration).map_err(anyhow::Error::from))
         }
         (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys)),
-        (Witness::Machine { name, .. }, None) => return Err(format!("{name} has no port")),
+        (Witness::Machine { name, .. }, None) => {
+            return Err(anyhow!("no UDP port is configured for the witness {name}"));
+        }
     };
-    let took = took.map_err(|why| format!("the witness {name} does not count: {why}"))?;
+    let took = took.map_err(|why| anyhow!("the witness {name} is not usable: {why}"))?;
     let ms = |time: Duration| span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
     let within = configuration.core.timing.witness_within();
     if took > within {
-        return Err(format!(
-            "the witness {name} takes {}, and this deadtime allows {}: raise it",
+        return Err(anyhow!(
+            "the witness {name} takes {} to answer, but this deadtime allows only {}; increase deadtime",
             ms(took),
             ms(within)
         ));
     }
-    // After the answer, because a look at a mount that hangs would never return.
-    let more = if let Witness::Folder(folder) = witness { of_folder(folder) } else { ", with the key of this node" };
+    // Inspect the file system only after the store has answered, because `statfs` blocks forever on a hung mount.
+    let more =
+        if let Witness::Folder(folder) = witness { of_folder(folder) } else { ", and accepts the key of this node" };
     Ok(format!("The witness {name} answers in {} (this deadtime allows {}){more}.", ms(took), ms(within)))
 }
 
 fn of_folder(folder: &systole_config::Folder) -> &'static str {
-    // Of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlays.
+    // The magic numbers of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs.
     const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
     const FUSE: u32 = 0x6573_5546;
-    let systole_config::Folder::Dir { path } = folder else { return ", and lets only one of two writers win" };
+    let systole_config::Folder::Dir { path } = folder else { return ", and creates entries atomically" };
     match rustix::fs::statfs(path).map(|fs| fs.f_type as u32) {
         Ok(kind) if LOCAL.contains(&kind) => {
-            ", but lies on a disk of this machine. It counts only if the other node finds the same folder: is it mounted?\nIt \
-             lets only one of two writers win"
+            ", and creates entries atomically.\nIt is on a local disk, but both nodes must use the same \
+             directory: check that the share is mounted"
         }
         Ok(FUSE) => {
-            ", and lets only one of two writers win on this node.\nIt is a FUSE mount. sshfs works; one that answers from a cache, such as \
-             rclone, fails the test between the daemons, which `systole status` shows"
+            ", and creates entries atomically on this node.\nIt is a FUSE mount. sshfs works, but a caching \
+             file system such as rclone fails the check between the nodes; see `systole status`"
         }
-        _ => ", and lets only one of two writers win",
+        _ => ", and creates entries atomically",
     }
 }
 
-/// A client of the store. `asker` keeps the trial names of several clients apart.
+/// Creates a client of the witness store. `asker` keeps the test entries of different clients distinct.
 fn client(folder: &systole_config::Folder, configuration: &Configuration, asker: &str) -> Folder {
     Folder::new(folder, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
 }
@@ -145,28 +151,28 @@ fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, S
     runtime.map_err(|error| error.to_string())?.block_on(work)
 }
 
-/// Lets two writers race, and gives the time of one write.
+/// Checks that only one of two concurrent writes succeeds, and returns the duration of a write.
 fn race_in(folder: &systole_config::Folder, configuration: &Configuration) -> Result<Duration, StoreError> {
     block_on(async { client(folder, configuration, "test").race(&mut client(folder, configuration, "rival")).await })
 }
 
-fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Duration, String> {
+fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Duration> {
     let (caller, me) = (place.open(&Fallback::Getent)?, &configuration.core.me);
     let mut session = Session::new(keys, me, std::slice::from_ref(&place.name), draw_life());
     let beat = systole_core::Witness::trial(me, configuration.core.timing.deadtime());
     let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
     for _ in 0..TRIES {
-        let (written, begun) =
-            (session.write(&beat, &stamp, None, false).map_err(|error| error.to_string())?, Instant::now());
-        caller.send(&written.datagram).map_err(|error| format!("{}: {error}", caller.peer()))?;
-        wait::poll(&mut [PollFd::new(&caller, PollFlags::IN)], Some(TRY)).map_err(|error| error.to_string())?;
+        let (written, begun) = (session.write(&beat, &stamp, None, false)?, Instant::now());
+        caller.send(&written.datagram).map_err(|error| anyhow!("cannot send to {}: {error}", caller.peer()))?;
+        wait::poll(&mut [PollFd::new(&caller, PollFlags::IN)], Some(TRY))?;
         if !place.answers(&caller, &mut session).is_empty() {
             return Ok(begun.elapsed());
         }
     }
-    Err(format!(
-        "nothing answers at {}. A witness ignores a wrong key, so after `systole keys rotate` copy authkeys to it. A new one needs \
-         the package, ha.cf and authkeys of this node, that UDP port open, and: systemctl enable --now systoled",
+    Err(anyhow!(
+        "nothing answers at {}. A witness ignores a wrong key, so copy authkeys to it after `systole keys \
+         rotate`. On a new witness, install the package, copy ha.cf and authkeys from this node, open that UDP \
+         port, and run: systemctl enable --now systoled",
         caller.peer()
     ))
 }

@@ -1,23 +1,23 @@
-//! One decision with its stages, as it crosses the control socket. Not here: collecting them.
+//! Decisions about groups and their timed stages, as sent over the control socket.
 
 use super::tally::Tally;
 use serde::{Deserialize, Serialize};
 use systole_core::status::Verdict;
 use systole_core::{Decision, GroupId, NodeName};
 
-/// What is known of one group, the newest record last.
+/// The recent decisions about one group, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfGroup {
     pub group: GroupId,
     pub records: Vec<Record>,
-    /// What was refused since the last record.
+    /// Actions refused since the last decision.
     pub refused: Vec<Refusal>,
     #[serde(default)]
     pub tally: Tally,
 }
 
 impl OfGroup {
-    /// Resources by their names alone: the arguments of a script may hold what not every reader should see.
+    /// Removes the arguments from resource names, because they may be secret.
     pub fn hide_arguments(&mut self) {
         let stages = self.records.iter_mut().flat_map(|record| &mut record.stages);
         let words = stages.filter_map(|stage| stage.of.as_mut());
@@ -27,34 +27,36 @@ impl OfGroup {
     }
 }
 
-/// One decision, its reason, and what came of it.
+/// One decision, with its reason and outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub what: What,
     /// Milliseconds since 1970.
     pub at_ms: u64,
     pub why: String,
-    /// The node whose silence, release or goodbye allowed it.
+    /// The node that failed, released the group or shut down.
     pub from: Option<NodeName>,
-    /// Why the verdict on that node did not come before deadtime, or that it did.
+    /// Whether that node was declared dead before `deadtime` and, if not, why.
     pub limit: Option<Verdict>,
-    /// Nothing while it is under way.
+    /// `None` while the operation is in progress.
     pub outcome: Option<Outcome>,
-    /// What was refused since the decision before.
+    /// Actions refused since the previous decision.
     pub refused: Vec<Refusal>,
     pub stages: Vec<Stage>,
 }
 
+/// The kind of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum What {
     Taken,
     Restarted,
-    /// It ran on while the daemon was started anew.
+    /// The group kept running during a daemon restart.
     Kept,
     Released,
 }
 
+/// The result of carrying out a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
@@ -62,7 +64,7 @@ pub enum Outcome {
     Failed { why: String },
 }
 
-/// Something that was not done, and why.
+/// A refused action and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     /// Milliseconds since 1970.
@@ -70,59 +72,60 @@ pub struct Refusal {
     pub why: String,
 }
 
-/// One moment of a decision or of the work that followed.
+/// A timed step in making or carrying out a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stage {
     pub mark: Mark,
-    /// The resource, where it is one's.
+    /// The resource concerned, if any.
     pub of: Option<String>,
-    /// By the monotonic clock of the machine, which heart and hands share.
+    /// The time on the monotonic clock, which both daemon processes share.
     pub at_ns: u64,
     pub took_ns: Option<u64>,
 }
 
-/// What was reached. In the order in which it happens, should two moments be the same.
+/// The kind of a stage. The declaration order breaks ties between equal times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mark {
-    /// The last beat of the former owner that was heard.
+    /// The last heartbeat from the previously active node arrived.
     LastBeat,
-    /// An operator asked for it on this node.
+    /// An operator made the request on this node.
     Asked,
-    /// The first question that the former owner did not answer.
+    /// The first probe that the previously active node did not answer was sent.
     Questioned,
-    /// The wire was asked who has the addresses.
+    /// ARP probes for the service addresses were sent.
     WireAsked,
     WireAnswered,
-    /// The former owner counts as dead.
+    /// The previously active node was declared dead.
     Verdict,
-    /// It was first heard to let the group go.
+    /// The previously active node first reported that it was stopping the group.
     LettingGo,
-    /// Decided, and said to the other nodes.
+    /// The decision was made and sent to the peers.
     Decided,
-    /// A resource was stopped, or an address taken off.
+    /// A resource was stopped, or an address removed.
     Stopped,
-    /// Nothing of it is here any more.
+    /// The whole group has stopped on this node.
     Released,
     AddressUp,
     Announced,
     Started,
-    /// The first good answer to the question by which it is watched.
+    /// A service passed its first health check.
     Answered,
 }
 
 impl Record {
+    /// Creates a record without stages or an outcome.
     pub fn new(what: What, at_ms: u64, why: String) -> Record {
         let (refused, stages) = (Vec::new(), Vec::new());
         Record { what, at_ms, why, from: None, limit: None, outcome: None, refused, stages }
     }
 
-    /// Was anything made to run here by it, or found running?
+    /// Returns true if the decision started the group here or kept it running.
     pub fn is_start(&self) -> bool {
         self.what != What::Released
     }
 
-    /// Adds what heart knows. The facts go before whatever a job has reached meanwhile.
+    /// Inserts the stages known to the heart process before those that the job has already recorded.
     pub fn learn(&mut self, decision: &Decision) {
         self.from.clone_from(&decision.from);
         self.limit = decision.silence.and_then(|silence| silence.limit);
@@ -143,7 +146,7 @@ impl Record {
         self.stages.splice(0..0, moments.into_iter().filter_map(stage));
     }
 
-    /// In the order of their moments.
+    /// Returns the stages in chronological order.
     pub fn in_order(&self) -> Vec<&Stage> {
         let mut stages: Vec<&Stage> = self.stages.iter().collect();
         stages.sort_by_key(|stage| (stage.at_ns, stage.mark));

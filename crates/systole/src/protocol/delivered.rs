@@ -1,12 +1,11 @@
-//! What became of a test notice.
-//! Not here: the ways (deliver.rs).
+//! The result of a test notification.
 
 use serde::{Deserialize, Serialize};
 
-/// What became of a notice on one way.
+/// The result of delivering a notification to one recipient.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delivered {
     pub to: String,
-    /// Why it did not arrive.
+    /// The error, if delivery failed.
     pub why: Option<String>,
 }

@@ -1,12 +1,13 @@
-//! Findings whose facts programs read as fields, and the one sentence of each.
-//! Not here: finding them out (hands).
+//! Findings that have structured fields in JSON, and their messages.
 
+use super::finding_key::{FindingKey, FindingKind};
 use crate::time::span;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::IpAddr;
 use systole_core::GroupId;
 
+/// The structured data of a finding.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Detail {
     Rival(Rival),
@@ -15,42 +16,42 @@ pub enum Detail {
     Service(Service),
 }
 
-/// Another machine that answers for an address of ours, or for everybody's, as `status` shows it.
+/// Another machine that answers for one of this node's service addresses, or for all addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rival {
-    /// Nothing: it answers for addresses that nobody has.
+    /// `None` if the machine answers for unused addresses (proxy ARP).
     pub address: Option<IpAddr>,
-    /// Its hardware address; where `unanswered`, its address.
+    /// The machine's MAC address or, if `unanswered`, its IP address.
     pub by: String,
-    /// Milliseconds since it was first heard, and last.
+    /// Milliseconds since the machine was first seen. `last_ms` is the time since it was last seen.
     pub for_ms: u64,
     pub last_ms: u64,
-    /// It claims nothing: it is a host outside that answers this node, and not that address, which is here.
+    /// True if the machine claims no address, but replies to this node's own address and not to the service address.
     #[serde(default)]
     pub unanswered: bool,
 }
 
-/// An address of ours that would stay for ever without this daemon, because the kernel refused its lifetime.
+/// A service address that would outlive a dead daemon, because the kernel rejected its lifetime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fixed {
     pub address: IpAddr,
     pub interface: String,
-    /// What the kernel said.
+    /// The kernel's error.
     pub why: String,
 }
 
-/// A route that this node had and has no more.
+/// A route that has disappeared from this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostRoute {
-    /// As `ip route add` takes it.
+    /// The route in the syntax of `ip route add`.
     pub route: String,
-    /// The held address whose neighbours it led to; nothing: it is the default route.
+    /// The service address whose subnet the route covered, or `None` for the default route.
     pub address: Option<IpAddr>,
-    /// Why it is not put back.
+    /// The reason why the route cannot be restored.
     pub why: Option<String>,
 }
 
-/// A service of this node that people should know something of.
+/// A service on this node whose state is worth reporting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     pub group: GroupId,
@@ -58,10 +59,11 @@ pub struct Service {
     pub state: ServiceState,
 }
 
+/// The reportable states of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceState {
-    /// `unasked`: the daemon has not asked for it.
+    /// `unasked` is true if the daemon did not request the change.
     Starting {
         for_ms: u64,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -72,32 +74,29 @@ pub enum ServiceState {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         unasked: bool,
     },
-    /// Its `status` does not say whether it runs, and nothing else is asked.
+    /// The `status` action does not report whether the service runs, and there is no other health check.
     NotWatched,
-    /// It runs, and says itself that something is wrong.
+    /// The service runs, but reports a problem.
     Degraded { why: String },
 }
 
-/// By these words the verdict knows that something may be dead.
-pub const NOT_WATCHED: &str = "is not watched";
-
 impl Detail {
-    /// What it is about, whether it is only a remark, and its sentence.
-    pub(super) fn words(&self) -> (String, bool, String) {
+    /// Returns the finding's key, whether it is only a remark, and its message.
+    pub(super) fn words(&self) -> (FindingKey, bool, String) {
         match self {
-            Detail::Rival(rival) => (format!("the machine {}", rival.by), false, rival.sentence()),
+            Detail::Rival(rival) => (FindingKind::AddressConflict.of(&rival.by), false, rival.sentence()),
             Detail::Fixed(Fixed { address, interface, why }) => {
                 let text = format!(
-                    "{address} on {interface} does not expire, as the kernel refuses it a lifetime ({why}): if this daemon \
-                     hangs or is killed, the address stays here, and only the other node's question on the wire (#@ probe) \
-                     keeps two from having it"
+                    "{address} on {interface} does not expire, because the kernel rejected its lifetime \
+                     ({why}); if this daemon hangs or is killed, the address stays here, and only the peer's \
+                     ARP probe (#@ probe) prevents a duplicate address"
                 );
-                (format!("the lifetime of {address}"), false, text)
+                (FindingKind::AddressLifetime.of(address), false, text)
             }
-            Detail::Route(lost) => (format!("the route {}", lost.route), false, lost.to_string()),
+            Detail::Route(lost) => (FindingKind::Route.of(&lost.route), false, lost.to_string()),
             Detail::Service(Service { service, state, .. }) => {
                 let (remark, text) = state.words(service);
-                (format!("the service {service}"), remark, text)
+                (FindingKind::Service.of(service), remark, text)
             }
         }
     }
@@ -108,56 +107,61 @@ impl Rival {
         let (by, lasts, ago) = (&self.by, span(self.for_ms), span(self.last_ms));
         match self.address {
             Some(address) if self.unanswered => format!(
-                "{by} answers this node, but not {address}, which is here (for {lasts}): it or a switch between believes that \
-                 another machine has it; look at its neighbour table (ip neigh, arp -a) and its firewall"
+                "{by} answers this node, but not its service address {address} (for {lasts}); that host or a \
+                 switch may have a stale entry for the address. Check its neighbour table (ip neigh, arp -a) \
+                 and its firewall"
             ),
             Some(address) => format!(
-                "{by} also answers for {address}, which is here (for {lasts}, last heard {ago} ago): find that machine and \
-                 take the address off it"
+                "{by} also answers for {address}, which is active on this node (address conflict for {lasts}, \
+                 last seen {ago} ago); find that machine and remove the address from it"
             ),
             None => format!(
-                "{by} answers for addresses that nobody has (proxy ARP, last {ago} ago), so a takeover goes by silence alone: \
-                 switch proxy ARP off on it for this network"
+                "{by} answers for unused addresses (proxy ARP, last seen {ago} ago), so ARP probes cannot \
+                 prevent a split brain; disable proxy ARP on that host for this network"
             ),
         }
     }
 }
 
 impl ServiceState {
-    /// A service that takes long, or is not watched, may be as it should be.
+    /// Returns whether the state is only a remark, and its message. A slow or unmonitored service may be intended.
     fn words(&self, name: &str) -> (bool, String) {
         let under_way = |how: &str, for_ms: u64, unasked: bool| {
-            let more = if unasked { ", and this daemon has not asked for that: look at its log" } else { "" };
-            (!unasked, format!("{name} is {how} for {} s{more}", for_ms / 1000))
+            let more = if unasked { ", but Systole did not request that; check the service's log" } else { "" };
+            (!unasked, format!("{name} has been {how} for {} s{more}", for_ms / 1000))
         };
         match self {
             ServiceState::Starting { for_ms, unasked } => under_way("starting", *for_ms, *unasked),
             ServiceState::Stopping { for_ms, unasked } => under_way("stopping", *for_ms, *unasked),
-            ServiceState::Degraded { why } => (false, format!("{name} runs, but not as it should: {why}")),
+            ServiceState::Degraded { why } => (false, format!("{name} is running but unhealthy: {why}")),
             ServiceState::NotWatched => {
-                let how =
-                    format!("below its line in haresources another question can be given: #@ {name}: check=proc=NAME");
-                (true, format!("{name} {NOT_WATCHED}, as its status does not say whether it runs; {how}"))
+                let how = format!("add a health check below its line in haresources: #@ {name}: check=proc=NAME");
+                (
+                    true,
+                    format!(
+                        "{name} is not monitored, because its status action does not report whether it runs; {how}"
+                    ),
+                )
             }
         }
     }
 }
 
 impl fmt::Display for LostRoute {
-    /// The sentence of log and `status`.
+    /// Writes the message for the log and `status`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.address {
             None => write!(
                 f,
-                "the default route is gone, so this node answers nobody outside its own networks; if the network is not being \
-                 restarted, put it back: ip route add {}",
+                "the default route is gone, so clients in other networks cannot reach this node; unless \
+                 networking is being restarted, restore it: ip route add {}",
                 self.route
             ),
             Some(address) => write!(
                 f,
-                "the route to the neighbours of {address} is gone, so they get no answer, and it cannot be put back ({}): \
-                 look at ip rule and ip route; it was {}",
-                self.why.as_deref().unwrap_or("no reason is known"),
+                "the subnet route for {address} is gone and cannot be restored ({}), so clients in that subnet \
+                 get no answer; check ip rule and ip route. The route was: {}",
+                self.why.as_deref().unwrap_or("reason unknown"),
                 self.route
             ),
         }

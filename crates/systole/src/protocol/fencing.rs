@@ -1,34 +1,34 @@
-//! What the tests of the devices that switch other nodes off have shown.
-//! Not here: testing them (hands/fence).
+//! The status of fence devices, as sent over the control socket.
 
 use serde::{Deserialize, Serialize};
 use systole_core::NodeName;
 
-/// A test that is older proves nothing.
+/// The maximum age of a device check that still counts as evidence.
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// One device.
+/// The status of one fence device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
-    /// The node that it switches off.
+    /// The node that the device powers off.
     pub node: NodeName,
-    /// Its place among the devices of that node, from 1.
+    /// The position among that node's devices, starting at 1.
     pub number: usize,
     pub device: String,
-    /// Age of the last good test; null where there was none since the start.
+    /// The age of the last successful check, or null if none has succeeded since the daemon started.
     pub tested_ms: Option<u64>,
-    /// Why its tests fail; null while they do not.
+    /// The error, while checks are failing.
     pub fails: Option<String>,
-    /// It is made for trials, and switches nothing.
+    /// True for a dummy device that switches nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pretends: bool,
-    /// `systole fence test` has seen it switch the right machine off.
+    /// True if `systole fence test` confirmed that the device powers off the right machine.
     #[serde(default)]
     pub switched: bool,
 }
 
 impl Fencing {
-    /// Has each of their nodes a real device that has switched it off in a test, and still answers? No, where there is none at all.
+    /// Returns true if every listed node has a real device that passed `systole fence test` and still responds. False
+    /// for an empty list.
     pub fn is_tested(all: &[Fencing]) -> bool {
         let good = |one: &&Fencing| {
             !one.pretends && one.switched && one.fails.is_none() && one.tested_ms.is_some_and(|age| age < DAY_MS)

@@ -1,45 +1,42 @@
-//! What is amiss and lasts, as hands tells it at the control socket, and heart at the bridge.
-//! Not here: what is known at this moment (found.rs).
+//! Findings: ongoing problems on a node, as sent over the control socket and the bridge.
 
 use super::detail::{Detail, Fixed, LostRoute, Rival, Service};
+use super::finding_key::FindingKey;
 use serde::{Deserialize, Serialize};
 
-/// What findings about ha.cf, haresources and authkeys are about.
-pub const FILES: &str = "the files of this node";
-/// The subject of the finding about a witness that runs on a node. Such a witness does not count for the protection level.
-pub const WITNESS_HOST: &str = "the machine of the witness";
-
-/// Something that is amiss and lasts. `status`, the page, the metrics and notices show all of them alike.
+/// An ongoing problem. It appears in `status`, on the status page, in the metrics and in notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What it is about, in a few words; a later finding about the same replaces this one.
-    pub about: String,
-    /// A sentence for people, with what to do.
+    /// The identity of the finding. A later finding with the same key replaces this one.
+    pub about: FindingKey,
+    /// The message, including what to do.
     pub text: String,
-    /// The group that cannot do well for it, by its key.
+    /// The key of the affected group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group: Option<String>,
-    /// Good to know, and no reason to do anything soon: the verdict stays as it is.
+    /// True if the finding is informational and does not degrade the status.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remark: bool,
     /// This node is not ready to take over that group, or any group if none is named.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub not_ready: bool,
-    /// The facts behind the sentence, where programs read them.
+    /// Structured data for the JSON output.
     #[serde(skip)]
     pub detail: Option<Box<Detail>>,
 }
 
 impl Finding {
-    pub fn new(about: impl Into<String>, text: impl Into<String>) -> Finding {
+    /// Creates a finding that degrades the status and concerns no particular group.
+    pub fn new(about: impl Into<FindingKey>, text: impl Into<String>) -> Finding {
         Finding { about: about.into(), text: text.into(), group: None, remark: false, not_ready: false, detail: None }
     }
 
-    /// Does it keep this node from being a ready standby for the group with that key?
+    /// Returns true if the finding keeps this node from being a ready standby for the group with this key.
     pub fn makes_unready(&self, key: &str) -> bool {
         self.not_ready && self.group.as_ref().is_none_or(|group| group == key)
     }
 
+    /// Returns the details if the finding is about the state of a service.
     pub fn service(&self) -> Option<&Service> {
         if let Some(Detail::Service(service)) = self.detail.as_deref() { Some(service) } else { None }
     }
@@ -60,12 +57,13 @@ pub struct Found {
 }
 
 impl Found {
+    /// Splits the findings by kind.
     pub fn by_kind(&self) -> ByKind {
         self.clone().into()
     }
 }
 
-/// The same, as released versions spell them at the control socket.
+/// Findings split into one list per kind, which is their released format on the control socket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ByKind {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

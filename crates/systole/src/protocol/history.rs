@@ -1,27 +1,26 @@
-//! What is told of a history.
-//! Not here: keeping it.
+//! A node's event history, as sent to peers and clients.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use systole_core::NodeName;
 
-/// One thing that happened.
+/// One event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Grows on this node.
+    /// A sequence number that increases on the recording node.
     pub number: u64,
     /// Milliseconds since 1970, by the clock of this node.
     pub at_ms: u64,
     pub text: String,
-    /// By node, the number of its newest entry that this node had heard of.
+    /// For each peer, the number of its latest entry that the recording node knew of.
     #[serde(default)]
     pub heard: BTreeMap<NodeName, u64>,
 }
 
-/// The end of the history of one node.
+/// The latest events of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Story {
-    /// The clock of that node when it was told.
+    /// The node's wall clock when it sent the events.
     pub now_ms: u64,
     pub entries: Vec<Entry>,
 }

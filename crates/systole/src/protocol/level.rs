@@ -1,8 +1,8 @@
-//! The protection level of a running node, and the faults that lower it.
-//! Not here: the rule (systole-core), its sentences (systole-config).
+//! The protection level of a running node, and the faults that lower it. See `systole_core::level` for the rules.
 
 use super::fencing::Fencing;
-use super::finding::{Found, WITNESS_HOST};
+use super::finding::Found;
+use super::finding_key::FindingKind;
 use crate::text::clean;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -12,48 +12,49 @@ use systole_core::readiness::{Check, Safeguard};
 use systole_core::status::{LinkStatus, NodeStatus};
 use systole_core::{LinkName, Rule, Status};
 
+/// The current protection level and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProtectionLevel {
     pub number: u8,
-    /// The number with what it means, and what is missing for the next one.
+    /// A description of the level and of what the next level requires.
     pub text: String,
-    /// Earlier daemons do not tell it.
+    /// Absent in responses from older daemons.
     pub detail: Option<Derived>,
 }
 
-/// The level by the files, and what this moment makes of it.
+/// The configured protection level, and the effect of current faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Derived {
     pub level: u8,
-    /// What it promises.
+    /// The guarantee that the level gives.
     pub means: String,
-    /// Why it is not higher, and what would raise it.
+    /// Why the level is not higher, and what would raise it.
     pub missing: String,
-    /// The level that is left while some links do not work or some addresses do not expire; none while all is as it should be.
+    /// The level under the current faults, or `None` if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub now: Option<Now>,
 }
 
-/// What is left, and without what.
+/// The protection level under the current faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
     pub level: u8,
     pub means: String,
-    /// Why what is left is not more. What would raise it is to mend what does not work.
+    /// Why this level is not higher.
     pub missing: String,
     #[serde(flatten)]
     pub faults: Faults,
 }
 
-/// What does not work at this moment.
+/// The current faults that affect the protection level.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Faults {
-    /// Links that are closed here, or silent towards a node that is heard on another one.
+    /// Links that are closed here, or that have failed while the peer was reachable on another link.
     pub without: Vec<LinkName>,
     /// Addresses whose lifetime the kernel refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fixed: Vec<IpAddr>,
-    /// The files name a third voice, and it does not count.
+    /// A quorum is configured but does not work.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unwitnessed: bool,
     /// A node has no fence that has passed its test and answers.
@@ -68,8 +69,10 @@ impl ProtectionLevel {
     /// The level that the configuration allows, and what the faults leave of it. `None` for a configuration without links.
     pub fn of(safeguards: &Safeguards, faults: Faults) -> Option<ProtectionLevel> {
         let whole = level(safeguards, &Evidence::default())?;
-        // With no link at all no level means anything, and status says that already.
-        let now = level(safeguards, &faults.evidence()).filter(|_| faults != Faults::default()).map(|now| Now {
+        // If all links have failed there is no level, and `status` already reports the links.
+        let current = if faults == Faults::default() { None } else { level(safeguards, &faults.evidence()) };
+        let same_limit = current.as_ref().is_none_or(|current| current.limit == whole.limit);
+        let now = current.map(|now| Now {
             level: now.number(),
             means: text::means(now.number()).to_owned(),
             missing: text::because(&now.limit),
@@ -81,7 +84,7 @@ impl ProtectionLevel {
             missing: text::because(&whole.limit) + &whole.raise.as_ref().map(would_help).unwrap_or_default(),
             now,
         };
-        Some(ProtectionLevel { number: derived.in_force(), text: line(&derived), detail: Some(derived) })
+        Some(ProtectionLevel { number: derived.in_force(), text: line(&derived, same_limit), detail: Some(derived) })
     }
 }
 
@@ -89,43 +92,48 @@ fn would_help(Raise { link, expire, level }: &Raise) -> String {
     let link = link.as_ref().map(|link| format!("`{}`", text::line(link)));
     let expire = expire.then(|| "`#@ expire on`".to_owned());
     let both: Vec<String> = expire.into_iter().chain(link).collect();
-    format!("; {} in ha.cf of all nodes gives {level}", both.join(" and "))
+    format!("; {} in ha.cf on all nodes gives level {level}", both.join(" and "))
 }
 
-/// Some lines for people: first what holds now.
-fn line(Derived { level, means, missing, now }: &Derived) -> String {
+/// Describes the level, starting with the current one. `same_limit` is true if the faults add no new risk.
+fn line(derived: &Derived, same_limit: bool) -> String {
+    let Derived { level, means, missing, now } = derived;
+    let headline = derived.headline();
     let lack = |level: u8, missing: &str| match level {
         4 => String::new(),
-        _ => format!("\n  missing for {}: {}", level + 1, clean(missing, 1000)),
+        _ => format!("\n  why not level {}: {}", level + 1, clean(missing, 1000)),
     };
-    let more = "(more: systole rehearse)";
+    let more = "(details: systole rehearse)";
     match now {
         Some(now) if now.level < *level => {
-            let text = format!("Protection level {} of 4, as {}: {}", now.level, now.faults.because(), now.means);
-            let fixed = format!("\n  once that is fixed: {level}, {means} {more}");
+            let text = format!("Protection level {} of 4, because {}: {}", now.level, now.faults.because(), now.means);
+            let fixed = format!("\n  once that is fixed: level {level}, {means} {more}");
             text + &lack(now.level, &now.missing) + &fixed
         }
-        // Another line of defence holds the number.
+        // Another safeguard keeps the level from dropping.
         Some(now) => {
-            let worse =
-                if missing.starts_with(&now.missing) { "" } else { &format!(", but {}", clean(&now.missing, 1000)) };
-            let text =
-                format!("Protection level {level} of 4: {means}\n  still {level} while {}", now.faults.because());
+            let worse = if same_limit { "" } else { &format!(", but {}", clean(&now.missing, 1000)) };
+            let text = format!("{headline}\n  still level {level} although {}", now.faults.because());
             text + worse + &lack(*level, missing) + " " + more
         }
-        None => format!("Protection level {level} of 4: {means}{} {more}", lack(*level, missing)),
+        None => format!("{headline}{} {more}", lack(*level, missing)),
     }
 }
 
 impl Derived {
-    /// The level that holds in this moment.
+    /// Returns the configured level and its meaning, in one line.
+    pub fn headline(&self) -> String {
+        format!("Protection level {} of 4: {}", self.level, self.means)
+    }
+
+    /// Returns the current level.
     pub fn in_force(&self) -> u8 {
         self.now.as_ref().map_or(self.level, |now| now.level.min(self.level))
     }
 }
 
-/// The links to a peer that have failed by themselves. If all are silent, the peer may be down, so only those count that had failed
-/// while it was still heard.
+/// Returns the failed links to a peer. If all are silent the peer may be down, so only links that failed while it was
+/// still reachable count.
 fn failed_links(peer: &NodeStatus) -> impl Iterator<Item = &LinkName> {
     let is_heard = peer.links.iter().any(|link| link.up);
     let long_before =
@@ -136,6 +144,7 @@ fn failed_links(peer: &NodeStatus) -> impl Iterator<Item = &LinkName> {
 }
 
 impl Faults {
+    /// Collects the current faults.
     pub fn of(status: &Status, found: &Found, fences: &[Fencing]) -> Faults {
         let peers = status.nodes.iter().filter(|node| !node.me);
         let silent: Vec<&LinkName> = peers.flat_map(failed_links).collect();
@@ -149,7 +158,7 @@ impl Faults {
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
         let is_broken = |check: &Check| check.safeguard == Safeguard::Quorum && !check.is_healthy();
         let unwitnessed = status.safeguards.iter().any(is_broken)
-            || found.findings.iter().any(|finding| finding.about == WITNESS_HOST)
+            || found.findings.iter().any(|finding| finding.about.kind == FindingKind::WitnessHost)
             || status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
         let fence_untested = !fences.is_empty() && !Fencing::is_tested(fences);
         let replica_not_ready =
@@ -167,12 +176,13 @@ impl Faults {
         }
     }
 
+    /// Lists the faults as a clause that can follow "because".
     pub fn because(&self) -> String {
         let links: Vec<&str> = self.without.iter().map(|link| link.0.as_ref()).collect();
         let fixed: Vec<String> = self.fixed.iter().map(IpAddr::to_string).collect();
         let lame = (!links.is_empty()).then(|| format!("{} does not work", links.join(", ")));
         let stays = (!fixed.is_empty()).then(|| format!("{} does not expire", fixed.join(", ")));
-        let mute = self.unwitnessed.then(|| "the third voice does not count".to_owned());
+        let mute = self.unwitnessed.then(|| "the quorum does not work".to_owned());
         let untested =
             self.fence_untested.then(|| "a fence has not passed `systole fence test`, or does not answer".to_owned());
         let replica = self.replica_not_ready.then(|| "a replica is not ready".to_owned());

@@ -1,14 +1,13 @@
-//! Lines of bounded length from a stream.
-//! Not here: what they mean.
+//! Reads lines of limited length from a stream.
 
 use std::io;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
-/// The next line without its newline; `None` at the end of the stream. May be dropped and called again
-/// (in a `select!`): what was read of an unfinished line stays in `line`.
+/// Reads the next line without its newline, or `None` at the end of the stream. Cancel-safe: a partial line stays in
+/// `line`.
 ///
 /// # Errors
-/// `InvalidData` when a line is longer than `max` bytes or the stream ends within one; else what the stream says.
+/// Returns `InvalidData` if a line exceeds `max` bytes or is truncated, and any error from the stream.
 pub async fn next<R: AsyncBufRead + Unpin>(
     reader: &mut R,
     line: &mut Vec<u8>,

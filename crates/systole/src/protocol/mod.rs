@@ -1,11 +1,11 @@
-//! What crosses the control socket: one JSON line each way.
-//! Not here: who may ask what (hands, control).
+//! The protocol of the control socket: one JSON line as the request, and one as the response.
 
 pub mod decision;
 mod delivered;
 mod detail;
 mod fencing;
 mod finding;
+mod finding_key;
 mod history;
 pub mod level;
 pub mod lines;
@@ -14,9 +14,10 @@ mod tally;
 mod witnessing;
 
 pub use delivered::Delivered;
-pub use detail::{Detail, Fixed, LostRoute, NOT_WATCHED, Rival, Service, ServiceState};
+pub use detail::{Detail, Fixed, LostRoute, Rival, Service, ServiceState};
 pub use fencing::Fencing;
-pub use finding::{FILES, Finding, Found, WITNESS_HOST};
+pub use finding::{Finding, Found};
+pub use finding_key::{FindingKey, FindingKind};
 pub use history::{Entry, Story};
 pub use level::ProtectionLevel;
 pub use probe::{ProbeMessage, ProbeOutcome, ProbedAddress};
@@ -32,38 +33,38 @@ use systole_core::{Answer, Ask, NodeName};
 /// Longest request line, in bytes.
 pub const REQUEST_MAX: usize = 64 * 1024;
 
-/// How the refusal of an unknown request begins, in all versions.
+/// The prefix of the refusal of an unknown request. It is part of the protocol and must not be reworded.
 pub const NOT_UNDERSTOOD: &str = "the request is not understood";
 
-/// One line to the socket: `{"ask":"status"}`, `{"want":"history"}`, `{"explain":true,"level":true}`.
+/// A request, such as `{"ask":"status"}`, `{"want":"history"}` or `{"explain":true,"level":true}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Question {
     #[serde(flatten)]
     pub wanted: Wanted,
-    /// A status shall come with the protection level.
+    /// Include the protection level in a status.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub level: bool,
 }
 
-/// What hands answers without heart.
+/// A request that the hands process handles itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Want {
-    /// What has happened on all nodes.
+    /// Fetch the history of all nodes.
     History,
-    /// A test notice to everybody.
+    /// Send a test notification to all recipients.
     Notices,
-    /// The keys of authkeys, read anew.
+    /// Reload authkeys.
     Keys,
     /// The state of the service probe.
     Probes,
 }
 
-/// The two flags are always true: released versions spell these requests that way.
+/// The kind of a request. The two booleans are always true, and exist because released versions send them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wanted {
-    /// Heart answers it.
+    /// A request for the heart process.
     Ask(Ask),
     Want(Want),
     /// The configurations of all nodes.
@@ -72,15 +73,15 @@ pub enum Wanted {
     Explain(bool),
 }
 
-/// One line back.
+/// The main part of a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// Milliseconds since heart gave this answer; above zero when heart is slow and this is its last status.
+    /// The age of the answer. It is above zero if the heart process is slow and this is its last known status.
     pub age_ms: u64,
     pub answer: Answer,
 }
 
-/// A reply as it crosses the socket: a status comes with what frames prove on this node, and with what hands has found amiss.
+/// A complete response: the reply, and the data that the hands process adds for the kind of request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Told {
     #[serde(flatten)]
@@ -99,40 +100,43 @@ pub struct Told {
     pub notified: Option<Vec<Delivered>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Vec<ProbedAddress>>,
-    /// Where it was asked for. Earlier daemons leave it out until they have simulated it.
+    /// Present if requested. Older daemons omit it until they have simulated it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ProtectionLevel>,
     /// From earlier daemons: why their simulation found no level.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub no_level: Option<String>,
-    /// Beside the decisions: by which words people call a group, and its key.
+    /// Sent with the decisions: maps each name, address or service that identifies a group to the group's key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub called: BTreeMap<String, String>,
-    /// Beside the decisions: by key, the name that a group was given.
+    /// Sent with the decisions: the configured name of each group, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, String>,
-    /// Beside a status: by key, the services of a group. The key `services` belongs to `found`.
+    /// Sent with a status: the services of each group, by key. Renamed because `found` uses the JSON key `services`.
     #[serde(default, rename = "group_services", skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, Vec<String>>,
-    /// Of the program that runs; the first ones do not say it.
+    /// The daemon's version. The earliest releases do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Beside a status: the devices that switch other nodes off.
+    /// Sent with a status: the fence devices for the peers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fences: Vec<Fencing>,
-    /// From a witness machine, beside its refusal.
+    /// Sent by a witness machine, together with a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witnessing: Option<Vec<Witnessing>>,
 }
 
-/// The key of the group that somebody means: the word itself, if it is one or nobody knows it.
+/// Resolves a user's name for a group to its key. A key or an unknown name is returned unchanged.
 pub fn meant(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
-    let known = called.get(word).or_else(|| called.get(&word.to_lowercase())).filter(|_| !keys.contains(&word));
+    if keys.contains(&word) {
+        return word.to_owned();
+    }
+    let known = called.get(word).or_else(|| called.get(&word.to_lowercase()));
     known.map_or_else(|| word.to_owned(), String::clone)
 }
 
 impl Told {
-    /// The reply and nothing beside it.
+    /// Creates a response without additional data.
     pub fn alone(reply: Reply) -> Told {
         let (protection, found, compared, decisions, level) = Default::default();
         let (history, notified, called, names, version) = Default::default();
@@ -157,7 +161,7 @@ impl Told {
     }
 }
 
-/// The lines of one node, or why they are not known.
+/// The configuration lines of one node, or the reason why they are unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OfNode {
@@ -165,19 +169,19 @@ pub enum OfNode {
     Unknown { why: String },
 }
 
-/// All of them, by node; this one is `me`.
+/// The configurations of all nodes. `me` is the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compared {
     pub me: NodeName,
     pub nodes: BTreeMap<NodeName, OfNode>,
 }
 
-/// What has happened on one node, or why it is not known.
+/// The history of one node, or the reason why it is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoryOf {
     Told {
-        /// By so much its clock is ahead of ours.
+        /// How far that node's clock is ahead of the local one.
         ahead_ms: i64,
         entries: Vec<Entry>,
     },
@@ -187,22 +191,22 @@ pub enum StoryOf {
 }
 
 impl StoryOf {
-    /// `at_ms`: when it came, by our clock.
+    /// Wraps a history that was received at local time `at_ms`.
     pub fn of(story: Story, at_ms: u64) -> StoryOf {
         let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         StoryOf::Told { ahead_ms: ms(story.now_ms).saturating_sub(ms(at_ms)), entries: story.entries }
     }
 }
 
-/// What a line asks.
+/// Parses a request line.
 ///
 /// # Errors
-/// The reply to a line that asks nothing.
+/// Returns the refusal to send if the line is not a valid request.
 pub fn understand(line: &[u8]) -> Result<Question, Reply> {
     serde_json::from_slice(line).map_err(|error| refused(format!("{NOT_UNDERSTOOD}: {error}")))
 }
 
-/// A refusal that no heart was asked for.
+/// Creates a refusal that does not come from the heart process.
 pub fn refused(why: String) -> Reply {
     Reply { age_ms: 0, answer: Answer::Refused { why } }
 }

@@ -1,5 +1,4 @@
-//! The messages of the service probe between nodes, and its state at the control socket, for `systole drill`.
-//! Not here: the probe (hands/readiness).
+//! The messages that nodes exchange for the service probe, and the probe's state as reported to `systole drill`.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -12,12 +11,12 @@ use systole_core::readiness::service::Results;
 pub struct ProbedAddress {
     /// The key of its group.
     pub group: String,
-    /// The node that serves it, to which the outcome belongs.
+    /// The active node that the outcome applies to.
     pub active: Option<NodeName>,
     pub outcome: ProbeOutcome,
 }
 
-/// In the order from best to worst.
+/// The result of a service probe, ordered from best to worst.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeOutcome {
@@ -40,6 +39,7 @@ pub enum ProbeMessage {
 }
 
 impl ProbeMessage {
+    /// Returns the service address that the message is about.
     pub fn ip(&self) -> IpAddr {
         let (ProbeMessage::Ports { ip, .. } | ProbeMessage::Results { ip, .. }) = self;
         *ip

@@ -1,5 +1,4 @@
-//! How often a group was taken here, by what ground and in what time, and how often something of it failed: for metrics.
-//! Not here: the single decisions (record).
+//! Per-group counters for the metrics: takeovers by reason, their durations, and failures.
 
 use super::decision::{Mark, Record};
 use serde::{Deserialize, Serialize};
@@ -14,22 +13,22 @@ pub struct Tally {
     pub took: Took,
 }
 
-/// What allowed a start.
+/// The reason for a takeover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ground {
-    /// An operator asked for it on this node.
+    /// An operator requested it on this node.
     Asked,
-    /// The former owner counted as dead.
+    /// The previously active node was declared dead.
     Silence,
-    /// The former owner let it go.
+    /// The previously active node released the group.
     Release,
-    /// Nobody had it.
+    /// No node was running the group.
     Free,
 }
 
 impl Ground {
-    /// As a label.
+    /// Returns the value of the metric label.
     pub fn word(self) -> &'static str {
         match self {
             Ground::Asked => "asked",
@@ -50,7 +49,7 @@ impl Ground {
     }
 }
 
-/// A histogram with fixed limits.
+/// A histogram of takeover durations.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Took {
@@ -58,7 +57,7 @@ pub struct Took {
     pub sum_ms: u64,
 }
 
-/// From a planned move of a warm group to a data base that recovers.
+/// Bucket limits in milliseconds, covering everything from a warm switchover to a database recovery.
 const LIMITS: [u64; 10] = [50, 100, 250, 500, 1000, 2500, 5000, 10_000, 30_000, 120_000];
 
 impl Took {
@@ -70,14 +69,14 @@ impl Took {
         self.sum_ms = self.sum_ms.saturating_add(ms);
     }
 
-    /// Each limit with what lies below it and above the one before; the last has none.
+    /// Returns each bucket's upper limit and its non-cumulative count. The last bucket has no limit.
     pub fn buckets(&self) -> impl Iterator<Item = (Option<u64>, u64)> + '_ {
         LIMITS.iter().copied().map(Some).chain([None]).zip(self.counts)
     }
 }
 
 impl Tally {
-    /// A start has ended well at that moment.
+    /// Counts a takeover that completed at `now_ns`.
     pub fn taken(&mut self, record: &Record, now_ns: u64) {
         *self.takeovers.entry(Ground::of(record)).or_default() += 1;
         if let Some(first) = record.stages.iter().map(|stage| stage.at_ns).min() {

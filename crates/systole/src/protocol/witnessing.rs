@@ -1,19 +1,18 @@
-//! What a witness machine answers on the control socket.
-//! Not here: how it is shown (ctl/witness).
+//! The status that a witness machine reports on its control socket.
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use systole_core::NodeName;
 use systole_core::status::Witnessed;
 
-/// One pair of which this machine is the witness.
+/// One cluster that this witness serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnessing {
-    /// Where its files lie.
+    /// The cluster's configuration directory.
     pub directory: PathBuf,
-    /// What that pair calls this machine, and what is heard of its nodes. Nothing while the files were never right.
+    /// The witness's name in that cluster, or `None` if the configuration has never been valid.
     pub name: Option<NodeName>,
     pub nodes: Vec<Witnessed>,
-    /// What is wrong with the files as they are.
+    /// The error in the current configuration, if any.
     pub trouble: Option<String>,
 }

@@ -1,9 +1,9 @@
-//! The time until a failover begins, in the same words for `check`, `status` and `why`.
-//! Not here: how it is derived (core, status/network.rs).
+//! Describes the time until a failover begins, for `check`, `status` and `why`.
 
 use std::time::Duration;
 use systole_core::status::{Detection, DetectionLimit};
 
+/// Describes the failure detection time and what limits it.
 pub fn sentence(Detection { within_ms, limit }: Detection) -> String {
     let seconds = Duration::from_millis(within_ms).as_secs_f64();
     let start = format!("a failover begins within {seconds} s of a power failure");
@@ -19,9 +19,9 @@ pub fn reason(limit: DetectionLimit) -> Option<&'static str> {
         DetectionLimit::HostProbe | DetectionLimit::Deadtime => return None,
         DetectionLimit::FastdeadOff => "of `#@ fastdead off`",
         DetectionLimit::Data => "the group has a disk or a database",
-        DetectionLimit::NoArpProbe => "a group on its node has no address that is probed",
+        DetectionLimit::NoArpProbe => "a group on the active node has no address that ARP probes can check",
         DetectionLimit::ArpSuppression => "the network answers ARP from a cache",
-        DetectionLimit::Unanswered => "the nodes get no answer to ping or ARP on a common network",
+        DetectionLimit::Unanswered => "the nodes do not answer each other's ping or ARP on a shared network",
         DetectionLimit::NoNeighbour => "no router or other third machine is known on the network",
     })
 }

@@ -1,18 +1,17 @@
-//! What hands has found amiss, joined with the troubles of heart's status.
-//! Not here: finding it (hands).
+//! Merges the findings of the hands process with the problems in the status of the heart process.
 
 use super::Trouble;
 use crate::exit;
-use crate::protocol::{Finding, Found};
+use crate::protocol::{Found, ServiceState};
 use systole_core::Status;
 
-/// Everything amiss in a picture of heart and in one of hands, worst first. All code that shows or tells a status
-/// begins here.
+/// Returns all problems, worst first. Everything that displays or reports a status uses this list.
 pub fn troubles(status: &Status, age_ms: u64, found: &Found) -> Vec<Trouble> {
     let mut all = super::troubles(status, age_ms);
-    all.extend(found.findings.iter().map(|Finding { text, group, remark, .. }| Trouble {
-        code: if *remark { 0 } else { exit::DEGRADED },
-        text: if group.is_some() { super::with_names(text, status) } else { text.clone() },
+    all.extend(found.findings.iter().map(|finding| Trouble {
+        code: if finding.remark { 0 } else { exit::DEGRADED },
+        text: finding.text.clone(),
+        unmonitored: finding.service().is_some_and(|service| service.state == ServiceState::NotWatched),
     }));
     all.sort_by_key(|trouble| std::cmp::Reverse(trouble.code));
     all

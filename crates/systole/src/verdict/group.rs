@@ -1,5 +1,4 @@
-//! What is amiss with groups, since when they stand as they do, and what they wait for.
-//! Not here: nodes and links (node.rs).
+//! Problems with groups, and descriptions of their uptime and delays.
 
 use super::stands::runs_beyond_reach;
 use super::{Trouble, degraded, down, joined};
@@ -10,15 +9,15 @@ use systole_core::status::{CopyStatus, FollowStatus, GroupStatus, NodeDetail, Pa
 use systole_core::{ClaimState, Elsewhere, Fitness, Lead, Warmth};
 use systole_sys::wait::wall_ms;
 
-/// More groups than this with the same troubles share their sentences.
+/// If more groups than this have the same problems, they are reported together.
 const APART: usize = 3;
 
-/// What is amiss with one group.
+/// Returns the problems of one group.
 pub fn about(group: &GroupStatus) -> Vec<Trouble> {
     of_groups(std::slice::from_ref(group), wall_ms())
 }
 
-/// `now_ms`: when the status was taken.
+/// Returns the problems of all groups. `now_ms` is the time at which the status was taken.
 pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
     let mut kinds: Vec<(Vec<Trouble>, Vec<&GroupStatus>)> = Vec::new();
     for group in groups {
@@ -37,7 +36,8 @@ pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
     together.flat_map(told).collect()
 }
 
-/// `since 03:12:07 (2 h)`, `down for 6 min`. Nothing where the daemon does not know. `now_ms`: when the status was taken.
+/// Describes the uptime or downtime, if known: `since 03:12:07 (2 h)`, `down for 6 min`. `now_ms` is the time at which
+/// the status was taken.
 pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
     const DAY_MS: u64 = 86_400_000;
     let Period { on, for_ms, exact } = group.period.as_ref()?;
@@ -51,19 +51,21 @@ pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
     })
 }
 
-/// When this node will start it. With a time of day, so that it is the same sentence a moment later.
+/// Describes when this node will start a group. Uses a time of day, so that the text stays the same between calls.
 pub fn waiting(wait: &Wait, now_ms: u64) -> String {
     let at = |left_ms: &u64| Local::at(now_ms.saturating_add(*left_ms)).time();
     match wait {
-        Wait::Unheard { node, left_ms } => format!("this node takes it at {}, unless {node} is heard", at(left_ms)),
+        Wait::Unheard { node, left_ms } => {
+            format!("this node will start it at {}, unless {node} responds first", at(left_ms))
+        }
         Wait::Retry { left_ms } => format!("this node tries again at {}", at(left_ms)),
     }
 }
 
-/// How to cut that wait short.
+/// Returns advice on how to skip the wait.
 pub fn shortcut(wait: &Wait) -> Option<String> {
     let Wait::Unheard { node, .. } = wait else { return None };
-    Some(format!("if you know that {node} is off: systole takeover --now"))
+    Some(format!("if you know that {node} is off, run: systole takeover --now"))
 }
 
 /// The state of a replica that is not in sync.
@@ -76,11 +78,11 @@ pub fn replica_state(copy: &CopyStatus) -> &'static str {
     }
 }
 
-/// One group, or several that stand like it.
+/// One group, or several groups with the same problems.
 struct Subject<'a> {
     group: &'a GroupStatus,
     name: &'a str,
-    /// What follows a command that is meant for it, with its blank.
+    /// The group argument for suggested commands, with a leading space. Empty for several groups.
     word: &'a str,
     now_ms: u64,
 }
@@ -93,34 +95,46 @@ impl Subject<'_> {
             let advice = if group.copy.is_some() {
                 "a restarted primary accepts no writes until you run"
             } else {
-                "mend it, or"
+                "fix it, or run"
             };
             all.push(down!(
-                "{name} failed here ({why}) and is left so for maintenance; {advice}: systole maintenance off"
+                "{name} failed here ({why}) and is not recovered during maintenance; {advice}: systole \
+                 maintenance off"
             ));
         }
         if let count @ 2.. = group.owners.len() {
-            all.push(degraded!("split brain: {name} is held by {count} nodes at once: {}", joined(&group.owners)));
+            all.push(degraded!("split brain: {name} is active on {count} nodes at once: {}", joined(&group.owners)));
         }
         all.extend(group.unfit.iter().map(|(node, fitness)| match fitness {
             Fitness::Failed => {
                 degraded!(
-                    "{name} could not go to {node} now: it failed there; mend it, then there: systole cleanup{word}"
+                    "{name} cannot fail over to {node} because it failed there; fix the cause, then run on \
+                     {node}: systole cleanup{word}"
                 )
             }
-            _ => degraded!("{name} could not go to {node} now: no carrier there on the interface of its address"),
+            _ => degraded!(
+                "{name} cannot fail over to {node}: the interface for its service address has no carrier there"
+            ),
         }));
         match &group.follows {
             Some(FollowStatus { lead: Lead::Unclear, said }) if group.here.runs() => {
-                all.push(degraded!("{name} stays here until another node leads: {said}"));
+                all.push(degraded!(
+                    "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
+                     {said}"
+                ));
             }
             Some(FollowStatus { lead: Lead::Unclear, said }) if !group.owners.is_empty() => {
-                all.push(degraded!("{name} could not come here now: {said}"));
+                all.push(degraded!(
+                    "{name} cannot move to this node, because the leader check is inconclusive: {said}"
+                ));
             }
             _ => {}
         }
         if group.network.as_ref().is_some_and(|network| network.cut_off) {
-            all.push(degraded!("{name} runs here, but no neighbour answers this node: check its switch port"));
+            all.push(degraded!(
+                "{name} runs here, but no neighbour answers this node, so clients may be cut off; check its \
+                 switch port"
+            ));
         }
         all.extend(self.of_copy());
         all.extend(self.unfit_here());
@@ -128,26 +142,31 @@ impl Subject<'_> {
         all
     }
 
-    /// A remark where `#@ nodes=` rules out any failover, or may be the reason of an outage. The administrator has chosen that.
+    /// Returns a remark if `#@ nodes=` prevents any failover or may explain an outage. It is deliberate, so it does not
+    /// degrade the status.
     fn restriction(&self) -> Option<Trouble> {
         let Subject { group, name, .. } = self;
         let matters = group.only_on.len() == 1 || !group.only_on.is_empty() && group.owners.is_empty();
         let nodes = joined(&group.only_on);
         let text =
             format!("{name} may run on {nodes} only (`#@ nodes=` in haresources), so no other node takes it over");
-        matters.then_some(Trouble { code: 0, text })
+        matters.then_some(Trouble::new(0, text))
     }
 
     fn of_copy(&self) -> Vec<Trouble> {
         let Subject { group, name, .. } = self;
         let Some(copy) = &group.copy else { return Vec::new() };
-        let primary = copy.right.as_ref().or(group.owners.first()).filter(|_| !group.owners.is_empty());
+        let primary = group.owners.first().map(|active| copy.right.as_ref().unwrap_or(active));
         let mut all = Vec::new();
         if let Some(why) = &copy.frozen {
-            all.push(down!("{name} confirms no write: {why}"));
-        } else if let Some(node) = primary.filter(|_| !copy.complete) {
+            all.push(down!("{name} cannot commit writes: {why}"));
+        } else if let Some(node) = primary
+            && !copy.complete
+        {
             let other = replica_state(copy);
-            all.push(degraded!("{name} has all its data on {node} only, so it cannot move: the replica is {other}"));
+            all.push(degraded!(
+                "{name} has current data only on {node}, so it cannot fail over: the replica is {other}"
+            ));
         }
         all.extend(copy.details.iter().filter_map(|NodeDetail { node, kind, text, .. }| match kind {
             DetailKind::Step | DetailKind::Blocker => {
@@ -156,7 +175,10 @@ impl Subject<'_> {
             DetailKind::Risk => Some(degraded!("{name}: commits are at risk on {node}: {text}")),
             DetailKind::Note => None,
         }));
-        if let Some(why) = copy.trouble.as_ref().filter(|_| all.is_empty() && primary.is_some()) {
+        if let Some(why) = &copy.trouble
+            && all.is_empty()
+            && primary.is_some()
+        {
             all.push(degraded!("{name}: the replica on this node is not ready: {why}"));
         }
         all
@@ -167,29 +189,36 @@ impl Subject<'_> {
         let able = || group.owners.iter().filter(|node| !group.blocked_on.contains(node));
         Some(match (able().next(), group.blocked_on.first()) {
             _ if group.here == ClaimState::Blocked => {
-                down!("{name} is blocked: it could not be stopped here; stop it by hand, then: systole cleanup{word}")
+                down!(
+                    "{name} is blocked: it could not be stopped here; stop it manually, then run: systole \
+                     cleanup{word}"
+                )
             }
             (None, Some(node)) => down!(
-                "{name}: a stop failed on {node}, so nobody may take it; stop it by hand there, then there: systole cleanup{word}"
+                "{name}: a stop failed on {node}, so no other node may start it; stop it manually, then run on \
+                 {node}: systole cleanup{word}"
             ),
             (None, None) => self.ownerless(),
             (Some(node), _) if able().all(|node| group.starting.contains(node)) => {
                 down!("{name} is not up yet: {node} is trying to start it")
             }
             _ if group.network.as_ref().is_some_and(|network| network.suspended) => {
-                down!("{name} runs here without its addresses until the peer answers; check the network of this node")
+                down!(
+                    "{name} runs here without its addresses until the peer confirms that it has not taken over; \
+                     check the network of this node"
+                )
             }
             (Some(_), _) => return None,
         })
     }
 
-    /// No node that is heard has it. That it runs nowhere is said only where that is known.
+    /// Describes a group that no reachable node runs, without claiming that it is down unless that is known.
     fn ownerless(&self) -> Trouble {
         let Subject { group, name, word, now_ms } = self;
         if let Some((node, by)) = runs_beyond_reach(group) {
-            return degraded!("{name} runs on {node}, which this node cannot reach; {by} still hears it");
+            return degraded!("{name} runs on {node}, which this node cannot reach; {by} still sees {node}");
         }
-        let why = format!("what keeps it: systole why{word}");
+        let why = format!("for details, run: systole why{word}");
         let outdated = group.copy.as_ref().and_then(|copy| copy.outdated.clone());
         let then = match (&group.waits, &group.follows) {
             _ if let Some(outdated) = outdated => outdated,
@@ -198,27 +227,32 @@ impl Subject<'_> {
             }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said })) if *lead != Lead::Here => {
-                format!("it waits for a leader, and here {said}")
+                format!("it is waiting for a leader, and on this node {said}")
             }
             _ => why,
         };
         match &group.elsewhere {
-            None => down!("{name} runs nowhere; {then}"),
+            None => down!("{name} is not running on any node; {then}"),
             Some(Elsewhere::Unheard { .. }) if group.waits.is_some() => {
-                down!("{name} runs on no node that is heard; {then}")
+                down!("{name} is not running on any reachable node; {then}")
             }
             Some(Elsewhere::Unheard { nodes }) => {
-                down!("{name} runs on no node that is heard; whether it runs on {} is not known; {then}", joined(nodes))
+                down!(
+                    "{name} is not running on any reachable node, and its state on {} is unknown; {then}",
+                    joined(nodes)
+                )
             }
             Some(Elsewhere::Answers { address, by, serves }) => {
                 let address = if word.is_empty() { "the addresses" } else { address };
                 let answers = match group.network.as_ref().and_then(|network| network.answering_node.as_ref()) {
-                    Some(node) => format!("no heartbeat of {node} arrives, but it answers for {address} ({by})"),
+                    Some(node) => format!("{node} sends no heartbeats but still answers for {address} ({by})"),
                     None => format!("another machine answers for {address} ({by})"),
                 };
                 match serves {
-                    Some(false) => down!("it is not known where {name} runs: {answers}, but the service does not"),
-                    Some(true) => degraded!("it is not known where {name} runs: {answers}, and so does the service"),
+                    Some(false) => {
+                        down!("it is not known where {name} runs: {answers}, but the service does not respond")
+                    }
+                    Some(true) => degraded!("it is not known where {name} runs: {answers}, and the service responds"),
                     None => degraded!("it is not known where {name} runs: {answers}"),
                 }
             }
@@ -230,30 +264,36 @@ impl Subject<'_> {
         Some(match group.fitness {
             Fitness::Fit => return None,
             Fitness::Failed if let Some(why) = group.failure.as_ref().map(|why| why.trim_end_matches('.')) => {
-                degraded!("{name} failed here: {why}; fix that, then: systole cleanup{word}")
+                degraded!("{name} failed here: {why}; fix that, then run: systole cleanup{word}")
             }
-            Fitness::Failed => degraded!("{name} failed here; mend it, then: systole cleanup{word}"),
+            Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{word}"),
             Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
-            // Only the leader can.
+            // Only the leader can run such a group, so this is not a problem.
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != Lead::Here) => return None,
             Fitness::Unable if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some() || copy.blocked) => {
                 return None;
             }
             Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == Warmth::Unknown) => {
-                degraded!("the warm services of {name} are not checked yet; a maintenance postpones that to its end")
+                degraded!(
+                    "the warm services of {name} are not checked yet; during maintenance, the check waits until \
+                     it ends"
+                )
             }
             Fitness::Unable if group.warm.is_some() => {
-                degraded!("{name} cannot be taken here now: its service is not ready on this node")
+                degraded!("{name} cannot fail over to this node: its warm service is not ready here")
             }
             Fitness::Unable
                 if let Some(Partition::NoVote { silent } | Partition::RunsOn { node: silent, .. }) =
                     &group.partition =>
             {
                 degraded!(
-                    "{name} cannot fail over to this node, which does not hear {silent} although a third voter does"
+                    "{name} cannot fail over to this node: {silent} is unreachable from here, but the witness \
+                     or third node still sees it"
                 )
             }
-            Fitness::Unable => degraded!("{name} cannot run here: this node is leaving or cannot act"),
+            Fitness::Unable => {
+                degraded!("{name} cannot run here: the daemon is shutting down or cannot start services at the moment")
+            }
         })
     }
 }

@@ -1,5 +1,4 @@
-//! A maintenance in one sentence.
-//! Not here: beginning and ending one (ctl/maintenance.rs).
+//! Reports maintenance as a status problem.
 
 use super::{Trouble, degraded, joined};
 use crate::time::clock;
@@ -7,13 +6,17 @@ use systole_core::Status;
 use systole_core::status::MaintenanceStatus;
 use systole_sys::wait::wall_ms;
 
-/// For everybody who shows a status. With a time of day, so that it is the same sentence in the next moment.
+/// Describes the current maintenance. Uses a time of day, so that the text stays the same between calls.
 pub fn trouble(status: &Status) -> Option<Trouble> {
     let MaintenanceStatus { left_ms, groups, why, unaware } = status.maintenance.as_ref()?;
     let named = status.groups.iter().filter(|group| groups.contains(&group.key)).map(|group| group.label());
     let of = if groups.is_empty() { String::new() } else { format!(" of {}", named.collect::<Vec<_>>().join(", ")) };
     let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
-    let but = if unaware.is_empty() { String::new() } else { format!("; but {} does not heed it", joined(unaware)) };
+    let but = if unaware.is_empty() {
+        String::new()
+    } else {
+        format!("; but {} has not confirmed the maintenance", joined(unaware))
+    };
     Some(degraded!(
         "maintenance{of} until {}{why}: nothing is restarted, moved or taken over{but}; to end it: systole maintenance off",
         clock(wall_ms(), *left_ms)

@@ -1,5 +1,4 @@
-//! The evidence for the safeguards, in the words that `status`, the page and notifications share.
-//! Not here: the evidence itself (systole-core, readiness.rs).
+//! Problems with safeguards. See `systole_core::readiness` for the underlying checks.
 
 use super::voices::of_voices;
 use super::{Trouble, degraded};
@@ -17,7 +16,7 @@ pub(super) fn troubles(status: &Status) -> Vec<Trouble> {
         // The hands process reports a failed or untested device as a finding.
         Safeguard::Fence => check.result == Health::Unknown,
         Safeguard::FenceLimit => true,
-        // Its problems are listed with its group.
+        // Replica problems are listed with their group.
         Safeguard::Replica => false,
         // The hands process reports each of their problems as a finding.
         Safeguard::Service | Safeguard::Standby => false,
@@ -29,13 +28,13 @@ pub(super) fn troubles(status: &Status) -> Vec<Trouble> {
 fn trouble(Check { subject, result, reason, .. }: &Check) -> Option<Trouble> {
     let why = reason.as_ref()?;
     Some(match result {
-        Health::Failed => degraded!("failover is at risk, because {subject} does not count: {why}"),
-        Health::Unknown => degraded!("failover is not verified, because {subject} does not count yet: {why}"),
-        Health::Healthy => Trouble { code: 0, text: format!("{subject} counts, but {why}") },
+        Health::Failed => degraded!("failover is at risk, because {subject} is not usable: {why}"),
+        Health::Unknown => degraded!("failover is not verified, because {subject} is not ready yet: {why}"),
+        Health::Healthy => Trouble::new(0, format!("{subject} works, but {why}")),
     })
 }
 
-/// True if the core takes this node for a fit standby of the group, and a finding contradicts that.
+/// Returns true if the core considers this node a working standby for the group, but a finding contradicts that.
 pub fn is_unready_standby(group: &GroupStatus, findings: &[Finding]) -> bool {
     let seems_ready = group.here == ClaimState::Idle && group.fitness == Fitness::Fit;
     seems_ready && findings.iter().any(|finding| finding.makes_unready(&group.key))
@@ -49,10 +48,11 @@ pub fn age(check: &Check) -> String {
 #[cfg(test)]
 #[test]
 fn a_fence_without_evidence_degrades_the_status() {
+    use systole_core::readiness::FencePoll;
     let mut status = crate::samples::status();
     let (peer, test) = (status.nodes[1].name.clone(), systole_core::readiness::SwitchTest::Passed);
-    for (answered_ms, code) in [(None, crate::exit::DEGRADED), (Some(5), 0)] {
-        status.safeguards = vec![Check::of_fence("the fence of beta".into(), &peer, &test, Ok(answered_ms))];
+    for (poll, code) in [(FencePoll::Pending, crate::exit::DEGRADED), (FencePoll::Answered { age_ms: 5 }, 0)] {
+        status.safeguards = vec![Check::of_fence("the fence of beta".into(), &peer, &test, poll)];
         assert_eq!(super::worst(&super::troubles(&status, 0)), code);
     }
 }

@@ -1,22 +1,37 @@
-//! How a group stands, for people: whether somebody serves it, and why nobody does.
-//! Not here: what is told of it (notices, the page).
+//! Determines whether a group is available to clients and, if not, why.
 
 use std::collections::BTreeMap;
 use systole_core::status::{GroupStatus, Named, NodeStatus, Partition};
 use systole_core::{ClaimState, Elsewhere, Fitness, NodeName, NodeState, Status};
 
-const CANNOT: &str = " cannot start it";
+/// The reason why one node does not run a group.
+enum NodeObstacle<'a> {
+    /// The group failed on this node. Two of these are merged into one clause.
+    Failed(&'a NodeName),
+    /// Any other reason, as a finished clause.
+    Other(String),
+}
 
+impl NodeObstacle<'_> {
+    fn clause(&self) -> String {
+        match self {
+            Self::Failed(node) => format!("{node} cannot start it"),
+            Self::Other(clause) => clause.clone(),
+        }
+    }
+}
+
+/// The availability of a group to clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stands {
-    /// Also where another machine than ours answers for it.
+    /// The group is running, possibly on an unreachable node or on another machine that answers for its address.
     Served,
-    /// Somebody is about to serve it: a try is no service.
+    /// The group is starting, stopping or waiting to start, so it is not available yet.
     Tried,
     Down,
 }
 
-/// As this node sees it.
+/// Returns the group's availability as seen from this node.
 pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
     if group.serving(me).next().is_some() || runs_beyond_reach(group).is_some() {
         return Stands::Served;
@@ -30,7 +45,8 @@ pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
     }
 }
 
-/// The unreachable node that runs the group, and the witness or node that hears it. Not if the service is seen to be down.
+/// Returns the unreachable node that runs the group, and the witness or node that still sees it. `None` if the service
+/// is known to be down.
 pub fn runs_beyond_reach(group: &GroupStatus) -> Option<(&NodeName, &str)> {
     match (&group.partition, &group.elsewhere) {
         (_, Some(Elsewhere::Answers { serves: Some(false), .. })) => None,
@@ -39,16 +55,17 @@ pub fn runs_beyond_reach(group: &GroupStatus) -> Option<(&NodeName, &str)> {
     }
 }
 
-/// Why nobody serves it: "alpha is dead, and beta cannot start it". `gone`: what became of nodes that left.
+/// Explains an outage: "alpha is dead, and beta cannot start it". `gone` has the descriptions of nodes that have left.
 pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, String>) -> String {
-    let peaceful = |groups: &[String]| groups.is_empty() || groups.contains(&group.key);
-    let maintained = status.maintenance.as_ref().is_some_and(|maintenance| peaceful(&maintenance.groups));
-    let mut why: Vec<String> = status.nodes.iter().filter_map(|node| of_node(group, node, status, gone)).collect();
-    if let [one, other] = &why[..]
-        && let (Some(one), Some(other)) = (one.strip_suffix(CANNOT), other.strip_suffix(CANNOT))
-    {
-        why = vec![format!("neither {one} nor {other} can start it")];
-    }
+    let covers_group = |groups: &[String]| groups.is_empty() || groups.contains(&group.key);
+    let maintained = status.maintenance.as_ref().is_some_and(|maintenance| covers_group(&maintenance.groups));
+    let obstacles: Vec<_> = status.nodes.iter().filter_map(|node| of_node(group, node, status, gone)).collect();
+    let mut why = match &obstacles[..] {
+        [NodeObstacle::Failed(one), NodeObstacle::Failed(other)] => {
+            vec![format!("neither {one} nor {other} can start it")]
+        }
+        all => all.iter().map(NodeObstacle::clause).collect(),
+    };
     if maintained {
         why.push("nothing is started during maintenance".to_owned());
     }
@@ -62,31 +79,32 @@ pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, 
     }
 }
 
-fn of_node(
+fn of_node<'a>(
     group: &GroupStatus,
-    node: &NodeStatus,
+    node: &'a NodeStatus,
     status: &Status,
     gone: &BTreeMap<NodeName, String>,
-) -> Option<String> {
+) -> Option<NodeObstacle<'a>> {
     let name = &node.name;
     let blocked = if node.me { group.here == ClaimState::Blocked } else { group.blocked_on.contains(name) };
-    if blocked {
-        return Some(format!("{name} cannot stop it, so no other machine may start it"));
-    }
-    match node.state {
+    let fitness = if *name == status.node {
+        group.fitness
+    } else {
+        group.unfit.iter().find(|(unfit, _)| unfit == name).map_or(Fitness::Fit, |(_, fitness)| *fitness)
+    };
+    Some(NodeObstacle::Other(match node.state {
+        _ if blocked => format!("{name} cannot stop it, so no other node may start it"),
         NodeState::Ping => return None,
-        NodeState::Dead if node.named.contains(&Named::NoDaemon) => return Some(format!("no systoled runs on {name}")),
-        NodeState::Dead => return Some(gone.get(name).cloned().unwrap_or_else(|| format!("{name} is dead"))),
-        NodeState::Init => return Some(format!("{name} was never heard")),
-        NodeState::Up | NodeState::Active => {}
-    }
-    let other = || group.unfit.iter().find(|(unfit, _)| unfit == name).map(|(_, fitness)| *fitness);
-    match if *name == status.node { Some(group.fitness) } else { other() } {
-        Some(Fitness::Failed) => Some(format!("{name}{CANNOT}")),
-        Some(Fitness::NoCarrier) => Some(format!("the network of {name} has no carrier")),
-        Some(Fitness::Unable) => Some(format!("{name} cannot take it now")),
-        Some(Fitness::Fit) | None => None,
-    }
+        NodeState::Dead if node.named.contains(&Named::NoDaemon) => format!("systoled is not running on {name}"),
+        NodeState::Dead => gone.get(name).cloned().unwrap_or_else(|| format!("{name} is dead")),
+        NodeState::Init => format!("{name} has not been seen yet"),
+        NodeState::Up | NodeState::Active => match fitness {
+            Fitness::Fit => return None,
+            Fitness::Failed => return Some(NodeObstacle::Failed(name)),
+            Fitness::NoCarrier => format!("the network of {name} has no carrier"),
+            Fitness::Unable => format!("{name} cannot run it at the moment"),
+        },
+    }))
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The table of docs/operate.md against the sentences in the source, so that a new or reworded sentence cannot be missed.
+//! Compares the tables in docs/troubleshooting.md with the messages in the source, so that neither can drift from the
+//! other.
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
@@ -7,7 +8,7 @@ fn crates() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The code below a directory, without comments and tests.
+/// Returns the code of each file below `path`, without comments and tests.
 fn sources(path: &Path) -> Vec<(PathBuf, String)> {
     match std::fs::read_dir(path) {
         _ if path.file_stem().is_some_and(|name| name == "tests") => Vec::new(),
@@ -27,44 +28,60 @@ fn strings(code: &str) -> impl Iterator<Item = &str> {
     code.split('"').skip(1).step_by(2)
 }
 
-/// The strings that follow `opening`.
+/// Returns the first string literal after each occurrence of `opening`.
 fn sentences<'a>(code: &'a str, opening: &'a str) -> impl Iterator<Item = &'a str> {
     code.split(opening).skip(1).filter_map(|rest| strings(rest).next())
 }
 
-/// In a quotation `...` stands for what varies.
+/// Returns true if the quotation matches the message. `...` in a quotation matches any text.
 fn quotes(quotation: &str, sentence: &str) -> bool {
     quotation.split("...").try_fold(sentence, |rest, words| Some(rest.split_once(words.trim())?.1)).is_some()
 }
 
+/// Returns each quotation in the tables of messages, with the heading of its section.
+fn quotations(manual: &str) -> Vec<(&str, &str)> {
+    let mut all = Vec::new();
+    for section in manual.split("\n## ").skip(1) {
+        let heading = section.lines().next().unwrap();
+        let rows = section.lines().filter(|line| line.starts_with("| `") && !line.starts_with("| `status` says"));
+        for cell in rows.filter_map(|row| row.split('|').nth(1)) {
+            all.extend(cell.split('`').skip(1).step_by(2).map(|quotation| (heading, quotation)));
+        }
+    }
+    all
+}
+
 #[test]
-fn the_manual_has_a_row_for_every_trouble_the_worst_first_and_quotes_nothing_else() {
-    let manual = std::fs::read_to_string(crates().join("../docs/operate.md")).unwrap();
-    let table = manual.lines().skip_while(|line| !line.starts_with("| `status` says")).skip(2);
-    let cells = table.map_while(|line| line.split('|').nth(1));
-    let rows: Vec<Vec<&str>> = cells.map(|cell| cell.split('`').skip(1).step_by(2).collect()).collect();
-    let row = |sentence: &str| rows.iter().position(|row| row.iter().any(|quotation| quotes(quotation, sentence)));
+fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
+    let manual = std::fs::read_to_string(crates().join("../docs/troubleshooting.md")).unwrap();
+    let quoted = quotations(&manual);
+    let section =
+        |message: &str| quoted.iter().find(|(_, quotation)| quotes(quotation, message)).map(|(heading, _)| *heading);
     let sources = ["systole", "core", "config", "sys"].map(|name| sources(&crates().join(name).join("src"))).concat();
     let all = |opening| sources.iter().flat_map(move |(_, code)| sentences(code, opening));
-    assert!(all("down!(").count() > 5 && all("degraded!(").count() > 20, "the sentences are made in another way");
+    assert!(
+        all("down!(").count() > 5 && all("degraded!(").count() > 20,
+        "the macros that create the messages have changed"
+    );
 
     let details =
         sources.iter().filter(|(path, _)| path.ends_with("protocol/detail.rs")).flat_map(|(_, code)| strings(code));
     let said = all("down!(").chain(all("degraded!(")).chain(details.filter(|text| text.split(' ').count() > 7));
     let mut faults: Vec<String> =
-        said.filter(|text| row(text).is_none()).map(|text| format!("no row: {text}")).collect();
-    // Other findings are put together where they arise.
+        said.filter(|text| section(text).is_none()).map(|text| format!("no row: {text}")).collect();
+    // Other findings are assembled from parts, so require one documented string in each file that creates them.
     for (path, code) in sources.iter().filter(|(_, code)| code.contains("Finding::new(")) {
-        if !strings(code).any(|text| row(text).is_some()) {
+        if !strings(code).any(|text| section(text).is_some()) {
             faults.push(format!("no row for the finding of {}", path.display()));
         }
     }
-    for quotation in rows.iter().flatten() {
+    for (_, quotation) in &quoted {
         if !sources.iter().any(|(_, code)| strings(code).any(|text| quotes(quotation, text))) {
-            faults.push(format!("never said: {quotation}"));
+            faults.push(format!("not in the source: {quotation}"));
         }
     }
-    let first_degraded = all("degraded!(").filter_map(row).min();
-    faults.extend(all("down!(").filter(|text| row(text) >= first_degraded).map(|text| format!("too far down: {text}")));
-    assert!(faults.is_empty(), "docs/operate.md:\n{}", faults.join("\n"));
+    let outages = all("down!(").filter(|text| !matches!(section(text), Some("A service is down" | "No quorum")));
+    let warnings = all("degraded!(").filter(|text| section(text) == Some("A service is down"));
+    faults.extend(outages.chain(warnings).map(|text| format!("in the wrong section: {text}")));
+    assert!(faults.is_empty(), "docs/troubleshooting.md:\n{}", faults.join("\n"));
 }

@@ -1,5 +1,4 @@
-//! What a command can ask the daemon, each query with the type of its answer and its timeout.
-//! Not here: the socket (client).
+//! The requests that commands send to the daemon, each with its response type and timeout.
 
 use crate::ctl::status::Seen;
 use crate::protocol::{Compared, Delivered, ProbedAddress, StoryOf, Told, Want, Wanted};
@@ -8,9 +7,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_core::{Answer, Ask, NodeName};
 
+/// A request to the daemon.
 pub trait Query {
     type Answer;
-    /// Hands gives up on heart after 2 s; this covers hands itself.
+    /// The default timeout. The hands process waits 2 s for the heart process, so this only expires if it hangs itself.
     const WITHIN: Duration = Duration::from_secs(5);
     fn wanted(self) -> Wanted;
     fn read(told: Told) -> Option<Self::Answer>;
@@ -19,7 +19,7 @@ pub trait Query {
     }
 }
 
-/// A query without parameters.
+/// Defines a query without parameters.
 macro_rules! query {
     ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr $(, level: $level:literal)?) => {
         pub struct $name;
@@ -44,13 +44,13 @@ query!(Look -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read);
 query!(WithLevel -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read, level: true);
 query!(ReadKeys -> String, 12 s, Wanted::Want(Want::Keys), Ask::read);
 query!(Probes -> Vec<ProbedAddress>, 5 s, Wanted::Want(Want::Probes), |told| told.probes);
-// These two come from the other nodes, in many parts.
+// These two are slow, because the peers send their data in many parts.
 query!(History -> BTreeMap<NodeName, StoryOf>, 60 s, Wanted::Want(Want::History), |told| told.history);
 query!(Compare -> Compared, 60 s, Wanted::Compare(true), |told| told.compared);
-// The receivers have half a minute each, all at once.
+// Recipients are notified in parallel, with a timeout of 30 s each.
 query!(TestNotices -> Vec<Delivered>, 45 s, Wanted::Want(Want::Notices), |told| told.notified);
 
-/// As [`Look`], with the last decisions about each group.
+/// Requests the status and the latest decisions about each group.
 pub struct Explain {
     pub level: bool,
 }
@@ -68,7 +68,7 @@ impl Query for Explain {
     }
 }
 
-/// An order. Its answer is a sentence, and comes when the work is done.
+/// An operator's command. The response is a message, sent when the operation has finished.
 impl Query for Ask {
     type Answer = String;
     fn wanted(self) -> Wanted {

@@ -1,5 +1,4 @@
-//! `cl_status`: Heartbeat's questions about nodes, links and resources, its words and its exit statuses.
-//! Not here: the answers (answers), parameters of ha.cf (parameter), the connection (compat).
+//! `cl_status`: queries nodes, links and resources, with Heartbeat's output and exit statuses.
 
 mod answers;
 mod held;
@@ -15,32 +14,32 @@ use systole_core::Status;
 
 /// A negative answer, or no daemon.
 const NO: u8 = 1;
-/// A sub-command or parameter that is not one.
+/// An invalid sub-command or parameter.
 const BAD_PARAMETER: u8 = 11;
 /// No answer in time.
 const TIMEOUT: u8 = 12;
-/// Anything else.
+/// Any other error.
 const OTHER: u8 = 13;
 
 const USAGE: &str = "\
 Usage: cl_status <sub-command> [<options>] [<parameters>]
 
 Sub-commands:
-  hbstatus [-v]                           does it run here; -v: also `listnodes -v`
+  hbstatus [-v]                           whether the daemon is running; -v: also `listnodes -v`
   listnodes [-n] [-p] [-v]                nodes; -n only normal ones, -p only ping nodes, -v with state and links
   nodestatus <node>                       init, up, active, dead or ping
   nodetype <node>                         normal or ping
-  nodeweight <node>, nodesite <node>      what Heartbeat says of a node without either
+  nodeweight <node>, nodesite <node>      always Heartbeat's defaults
   listhblinks <node> [-v]                 links to a node; -v with their state
   hblinkstatus <node> <link>              up or dead
   clientstatus <node> <client> [<ms>]     online or offline
-  rscstatus                               none, local, foreign, all or transition: what really runs here
+  rscstatus                               none, local, foreign, all or transition: the groups on this node
   hbparameter -p <name>                   a value of ha.cf
-Option of all: -m, a sentence instead of a word.
+With -m, every sub-command prints a sentence instead of a word.
 Exit status: 0 yes, 1 no or not running, 11 wrong parameter, 12 no answer within 5 s, 13 other errors.
 ";
 
-/// What a question comes to: exit status, standard output, and error lines as they are or as a log would have them.
+/// The exit status and output of a query. `plain_error` is printed as is, `error` in log format.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Said {
     code: u8,
@@ -54,12 +53,12 @@ impl Said {
         Said { code, out: out.into(), ..Said::default() }
     }
 
-    /// A bare sentence on standard error.
+    /// Creates an error that is printed as is.
     fn plain(code: u8, text: &str) -> Said {
         Said { code, plain_error: format!("{text}\n"), ..Said::default() }
     }
 
-    /// Lines of a log on standard error.
+    /// Creates an error that is printed in log format.
     fn error(code: u8, text: impl Into<String>) -> Said {
         Said { code, error: text.into(), ..Said::default() }
     }
@@ -100,7 +99,7 @@ impl Sub {
     }
 }
 
-/// Options and parameters; options may stand anywhere.
+/// Options and parameters, which may be given in any order.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Words {
     sentence: bool,
@@ -113,8 +112,8 @@ struct Words {
 
 impl Words {
     /// # Errors
-    /// The option that is none.
-    fn read(sub: Sub, words: &[String]) -> Result<Words, String> {
+    /// Fails on an unknown option.
+    fn read(sub: Sub, words: &[String]) -> anyhow::Result<Words> {
         let mut found = Words::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
@@ -134,7 +133,7 @@ impl Words {
                         found.parameter = if glued.is_empty() { words.next().cloned() } else { Some(glued) };
                     }
                     '-' if found.rest.is_empty() && letters.as_str().is_empty() => {}
-                    other => return Err(format!("-{other} is no option")),
+                    other => anyhow::bail!("unknown option -{other}"),
                 }
             }
         }
@@ -146,18 +145,18 @@ impl Words {
 pub fn main() -> ExitCode {
     let words = super::arguments();
     let said = said(&words, || super::status(&super::paths()), || parameter::file(&super::paths()));
-    // A closed pipe (`| head`) takes nothing from the exit status.
+    // A closed pipe (`| head`) must not change the exit status.
     let _ = std::io::stdout().lock().write_all(said.out.as_bytes());
     let _ = std::io::stderr().lock().write_all(said.plain_error.as_bytes());
     log_line::error("cl_status", &said.error);
     ExitCode::from(said.code)
 }
 
-/// The answer to a command line; `ask` is called at most once, `ha_cf` gives the text of that file.
+/// Evaluates a command line. `ask` fetches the status and is called at most once; `ha_cf` reads that file.
 fn said(
     words: &[String],
     ask: impl FnOnce() -> Result<Status, ClientError>,
-    ha_cf: impl FnOnce() -> Result<String, String>,
+    ha_cf: impl FnOnce() -> anyhow::Result<String>,
 ) -> Said {
     let Some((first, rest)) = words.split_first() else { return Said::out(0, USAGE) };
     if matches!(first.as_str(), "-h" | "--help" | "-?") {
@@ -166,7 +165,7 @@ fn said(
     let Some(sub) = Sub::of(first) else {
         return Said::error(BAD_PARAMETER, format!("{first}: invalid sub-command."));
     };
-    // The daemon first, then the words: with nobody there Heartbeat, too, says that and no more.
+    // Like Heartbeat, report a missing daemon before any invalid argument.
     let status = match ask() {
         Ok(status) => status,
         Err(why) => return without(sub, &why),
@@ -178,7 +177,7 @@ fn said(
     }
 }
 
-/// No daemon answers.
+/// Returns the output for a daemon that cannot be queried.
 fn without(sub: Sub, why: &ClientError) -> Said {
     let reason = format!("REASON: {why}");
     match why {

@@ -1,17 +1,17 @@
-//! The defaults that Heartbeat names for its directives: `heartbeat -D` and `cl_status hbparameter`.
-//! Not here: the defaults in force (systole-config); a directive without an entry has none to name.
+//! The directive defaults that `heartbeat -D` and `cl_status hbparameter` print. See systole-config for the defaults
+//! that the daemon uses.
 
 /// Directive, default as Heartbeat writes it, meaning.
 pub const DEFAULTS: [(&str, &str, &str); 24] = [
     ("cluster", "linux-ha", "name of the cluster; unused"),
     ("hopfudge", "1", "unused: frames are not passed on"),
-    ("keepalive", "1000ms", "time between two beats"),
-    ("deadtime", "30000ms", "silence after which a node counts as dead"),
-    ("baud", "19200", "speed of serial lines"),
-    ("auto_failback", "legacy", "whether groups go back to their home"),
-    ("hbgenmethod", "file", "where the number of a node's life comes from"),
+    ("keepalive", "1000ms", "interval between heartbeats"),
+    ("deadtime", "30000ms", "time without heartbeats after which a node is dead"),
+    ("baud", "19200", "speed of serial links"),
+    ("auto_failback", "legacy", "whether groups fail back to their home node"),
+    ("hbgenmethod", "file", "source of the generation number"),
     ("realtime", "true", "real-time priority and locked memory"),
-    ("msgfmt", "classic", "form of frames; both are understood"),
+    ("msgfmt", "classic", "frame format; both formats are accepted"),
     ("conn_logd_time", "60", "unused: there is no log daemon"),
     ("log_badpack", "true", "unused: refused frames are always counted"),
     ("syslogmsgfmt", "true", "log files look like syslog"),

@@ -1,5 +1,4 @@
-//! `heartbeat` as it was called: start in the background, `-s`, `-k`, `-r`, `-D`, `-V` and the rest.
-//! Not here: finding the running daemon (running), starting it (start), ending it (stop).
+//! The `heartbeat` command and its classic options.
 
 mod start;
 mod stop;
@@ -7,27 +6,28 @@ mod stop;
 use super::defaults::DEFAULTS;
 use crate::machine::running;
 use crate::paths::Paths;
+use anyhow::{Context, bail};
 use std::process::ExitCode;
 
 /// Wrong arguments.
 const USAGE_ERROR: u8 = 2;
-/// `-s` with nothing running, as service scripts have it.
+/// The exit status of `-s` when the daemon is not running, as init scripts expect.
 const NOT_RUNNING: u8 = 3;
 
 const USAGE: &str = "\
 Usage: heartbeat [-dDfklMrsvVW]
-  (nothing)  start the node in the background; 6: the files are wrong
-  -s         say whether it runs: 0 yes, 3 no
-  -k         stop it and wait; 0 also when it did not run
-  -r         say whether the files were changed since its start, and what then; starts nothing
+  (nothing)  start the node in the background; exit status 6: invalid configuration
+  -s         show whether it is running; exit status 0 yes, 3 no
+  -k         stop it and wait; also succeeds if it was not running
+  -r         report configuration changes since the start, without applying them
   -f         start it in the foreground
   -D, -W     table of defaults, plain and for a wiki
   -V         version
-  -d, -l, -v accepted; the text says where that is set now
-  -M, -R, -C refused
+  -d, -l, -v ignored, with a hint at the replacement
+  -M, -R, -C not supported
 ";
 
-/// What is asked for, besides options that only change how.
+/// The action selected by the options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Act {
     Start { foreground: bool },
@@ -69,12 +69,12 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The act, and remarks on options that do nothing any more.
-fn read(words: &[String]) -> Result<(Act, Vec<&'static str>), String> {
+/// Parses the options into an action and warnings about ignored options.
+fn read(words: &[String]) -> anyhow::Result<(Act, Vec<&'static str>)> {
     let (mut act, mut foreground, mut remarks) = (None, false, Vec::new());
     for word in words {
         let letters = word.strip_prefix('-').filter(|letters| !letters.is_empty() && !letters.starts_with('-'));
-        for letter in letters.ok_or_else(|| format!("{word} is no option"))?.chars() {
+        for letter in letters.with_context(|| format!("unknown option {word}"))?.chars() {
             let wanted = match letter {
                 's' => Act::Status,
                 'k' => Act::Stop,
@@ -87,25 +87,23 @@ fn read(words: &[String]) -> Result<(Act, Vec<&'static str>), String> {
                     continue;
                 }
                 'd' => {
-                    remarks.push("-d is ignored: write `debug 1` into ha.cf");
+                    remarks.push("-d is ignored: add `debug 1` to ha.cf instead");
                     continue;
                 }
                 'l' => {
-                    remarks.push("-l is ignored: write `realtime off` into ha.cf");
+                    remarks.push("-l is ignored: add `realtime off` to ha.cf instead");
                     continue;
                 }
                 'v' => {
-                    remarks.push("-v is ignored: `systole check` shows what was understood of the files");
+                    remarks.push("-v is ignored: run `systole check` to see the parsed configuration");
                     continue;
                 }
-                'M' => {
-                    return Err("-M is refused: a node that only looks on would still be counted on by its peer".into());
-                }
-                'R' | 'C' => return Err(format!("-{letter} was for Heartbeat's restart of itself and is refused")),
-                other => return Err(format!("-{other} is no option")),
+                'M' => bail!("-M is not supported: the peer would rely on a node that never takes over"),
+                'R' | 'C' => bail!("-{letter} is not supported: Heartbeat used it to restart itself"),
+                other => bail!("unknown option -{other}"),
             };
             if act.is_some_and(|before| before != wanted) {
-                return Err("these options exclude each other".into());
+                bail!("these options cannot be combined");
             }
             act = Some(wanted);
         }
@@ -123,13 +121,13 @@ fn status(paths: &Paths) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The files are read at a start only. That nothing has to be read is said as Heartbeat does.
+/// Reports whether the configuration has changed since the daemon started, without reloading it.
 fn reload(paths: &Paths) -> ExitCode {
     let Some(pid) = running::pid(&paths.run_dir) else {
-        eprintln!("heartbeat: it does not run, so there is nothing to reload; a plain `heartbeat` starts it");
+        eprintln!("heartbeat: nothing to reload, because the daemon is not running; run `heartbeat` to start it");
         return ExitCode::from(1);
     };
-    if let Err(code) = start::good_files(paths, "the node runs on as it was started") {
+    if let Err(code) = start::good_files(paths, "the daemon keeps running with its previous configuration") {
         return code;
     }
     let changed = running::changed_files(paths, pid).join(", ");
@@ -138,8 +136,8 @@ fn reload(paths: &Paths) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     eprintln!(
-        "heartbeat: changed since the daemon started: {changed}. Files are read at a start only: \
-         systole reload, on the node that serves nothing first"
+        "heartbeat: changed since the daemon started: {changed}. To apply the changes, run on each node, the \
+         standby first: systole reload"
     );
     ExitCode::from(1)
 }
@@ -161,7 +159,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn act(line: &str) -> Result<Act, String> {
+    fn act(line: &str) -> anyhow::Result<Act> {
         read(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).map(|(act, _)| act)
     }
 
@@ -178,7 +176,7 @@ mod tests {
             ("-W", Act::Defaults { wiki: true }),
             ("-V", Act::Version),
         ] {
-            assert_eq!(act(line), Ok(wanted), "{line}");
+            assert_eq!(act(line).unwrap(), wanted, "{line}");
         }
         for line in ["-z", "start", "-k -s", "-M", "-R", "-C all", "--help", "-"] {
             assert!(act(line).is_err(), "{line}");

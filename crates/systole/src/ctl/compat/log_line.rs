@@ -1,15 +1,14 @@
-//! Lines on standard error as Heartbeat's tools write them: time, host, name, process, level.
-//! Not here: the log of the daemon.
+//! Error lines in the format of Heartbeat's tools: time, host, tool, pid and level.
 
 use crate::time::Local;
 use systole_sys::wait::wall_ms;
 
-/// `Nov 22 17:32:54`, now and here.
+/// Returns the current local time, such as `Nov 22 17:32:54`.
 pub fn stamp() -> String {
     Local::at(wall_ms()).stamp("0")
 }
 
-/// One error line of the tool of that name.
+/// Prints each line of `text` as an error of the given tool.
 pub fn error(tool: &str, text: &str) {
     let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
     for line in text.lines() {

@@ -1,5 +1,4 @@
-//! The names and words of Heartbeat's tools: one module a tool, and what they share.
-//! Not here: what the daemon does about it; the commands of `systole`.
+//! Replacements for Heartbeat's command-line tools, selected by the name under which the program is called.
 
 mod cl_status;
 mod defaults;
@@ -17,10 +16,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::Status;
 
-/// Heartbeat's own limit for every question of `cl_status`.
+/// Heartbeat's timeout for `cl_status` queries.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// The tool of that name, when it is one of Heartbeat's.
+/// Returns the entry point of the Heartbeat tool with this name.
 pub fn by_name(name: &str) -> Option<fn() -> ExitCode> {
     let tool: fn() -> ExitCode = match name {
         "cl_status" => cl_status::main,
@@ -38,21 +37,21 @@ pub fn by_name(name: &str) -> Option<fn() -> ExitCode> {
     Some(tool)
 }
 
-/// The directories of the daemon; the old tools have no options for others.
+/// Returns the daemon's directories. Heartbeat's tools have no options to override them.
 fn paths() -> Paths {
     directories::of_daemon(Paths { config_dir: None, state_dir: STATE_DIR.into(), run_dir: RUN_DIR.into() })
 }
 
-/// The words after the name; bytes that are no UTF-8 are shown as such and match nothing.
+/// Returns the arguments, with invalid UTF-8 replaced.
 fn arguments() -> Vec<String> {
     std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
-/// What the daemon knows now, within five seconds, whatever state it is in.
+/// Fetches the current status, waiting at most five seconds.
 fn status(paths: &Paths) -> Result<Status, ClientError> {
     match Client::of(paths).within(WITHIN).ask(Look) {
         Ok(seen) if seen.age_ms < FRESH_MS => Ok(*seen.status),
-        // A silent heart counts as a silent daemon: old news would pass for the present.
+        // Treat an unresponsive heart process as a timeout, so that a stale status is not reported as current.
         Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Late { after: WITHIN }),
         Err(error) => Err(error),
     }

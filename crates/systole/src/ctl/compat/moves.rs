@@ -1,5 +1,4 @@
-//! `hb_standby` and `hb_takeover`: the words and the line of Heartbeat's scripts; these wait for the result and say it.
-//! Not here: what the words mean for the groups (systole-core).
+//! `hb_standby` and `hb_takeover`. Unlike Heartbeat's scripts, they wait for the result and print it.
 
 use super::{log_line, status};
 use crate::ctl::ask::outcome;
@@ -9,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::{Ask, Which};
 
-/// The core gives up on a move after three minutes, and says so.
+/// Longer than the three minutes after which the core reports a move as failed.
 const WITHIN: Duration = Duration::from_secs(200);
 
 /// Called as `hb_standby`.
@@ -34,7 +33,7 @@ fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
         }
     };
     let ask = ask(which);
-    // A daemon that is down or stands still must not make anybody wait for the long limit of a move.
+    // Fail early if the daemon is down or hangs, instead of waiting for the long timeout of a move.
     if let Err(why) = status(&super::paths()) {
         eprintln!("{tool}: {why}");
         return ExitCode::from(1);
@@ -51,10 +50,10 @@ fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
     ExitCode::from(code.min(1))
 }
 
-/// The one word, `all` when there is none.
+/// Parses the group selector, which defaults to `all`.
 ///
 /// # Errors
-/// The word that is none of the four; nothing when only the usage was asked for.
+/// Returns the invalid argument, or `None` if help was requested.
 fn word(arguments: &[String]) -> Result<(&'static str, Which), Option<String>> {
     match arguments.first().map(String::as_str) {
         None | Some("all") => Ok(("all", Which::All)),

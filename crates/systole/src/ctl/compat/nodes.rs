@@ -1,24 +1,24 @@
-//! `hb_addnode`, `hb_delnode`, `hb_setweight`, `hb_setsite`: refused, with what to do instead. A Heartbeat to which a
-//! node was added at run time takes over from it and then claims everything; here the nodes are those of ha.cf, and
-//! their number decides what silence proves.
-//! Not here: reading ha.cf.
+//! `hb_addnode`, `hb_delnode`, `hb_setweight` and `hb_setsite`, which refuse and explain what to do instead. Membership
+//! comes only from ha.cf, because the number of nodes determines when a failover is safe. In Heartbeat, adding a node
+//! at run time triggers a takeover of all resources.
 
 use crate::text::clean;
+use anyhow::{anyhow, bail};
 use std::process::ExitCode;
 use systole_core::NodeName;
 
-/// What to do after ha.cf was changed.
-const THEN: &str = "on every machine, look with `systole check`, and restart them one after the other";
+/// The steps that follow an edit of ha.cf.
+const THEN: &str = "on every node, run `systole check`, and restart the nodes one at a time";
 
 /// Called as `hb_addnode`.
 pub fn add() -> ExitCode {
     answer("hb_addnode", "<node> <node> ...", 1, |words, known| {
         let new = words.iter().filter(|name| !known.contains(name)).map(NodeName::as_str).collect::<Vec<_>>();
         if new.is_empty() {
-            return Ok(format!("{} stands in ha.cf already; nothing to do", list(words)));
+            return Ok(format!("{} is already in ha.cf; nothing to do", list(words)));
         }
         let lines = new.iter().map(|name| format!("  node {name}")).collect::<Vec<_>>().join("\n");
-        Err(format!("no node is added to a running cluster. Write into ha.cf\n{lines}\n{THEN}"))
+        Err(anyhow!("cannot add a node to a running cluster. Add to ha.cf\n{lines}\n{THEN}"))
     })
 }
 
@@ -27,11 +27,11 @@ pub fn delete() -> ExitCode {
     answer("hb_delnode", "<node> <node> ...", 1, |words, known| {
         let unknown = words.iter().filter(|name| !known.contains(name)).map(NodeName::as_str).collect::<Vec<_>>();
         if !unknown.is_empty() {
-            return Err(format!("no node line of ha.cf names {}; the nodes are: {}", unknown.join(", "), list(known)));
+            return Err(anyhow!("ha.cf has no node {}; the nodes are: {}", unknown.join(", "), list(known)));
         }
-        Err(format!(
-            "no node is taken out of a running cluster. Stop systoled on {0}, take the node lines of {0} out of ha.cf \
-             and its groups out of haresources {THEN}",
+        Err(anyhow!(
+            "cannot remove a node from a running cluster. Stop systoled on {0}, remove {0} from ha.cf and its \
+             groups from haresources {THEN}",
             list(words)
         ))
     })
@@ -40,25 +40,22 @@ pub fn delete() -> ExitCode {
 /// Called as `hb_setweight`.
 pub fn set_weight() -> ExitCode {
     answer("hb_setweight", "<node> <weight>", 2, |_, _| {
-        Err("nothing was set: weights have no meaning with haresources. A group's home is the first word of its line"
-            .into())
+        bail!("nothing was set: haresources does not use weights. A group's home node is the first word of its line")
     })
 }
 
 /// Called as `hb_setsite`.
 pub fn set_site() -> ExitCode {
-    answer("hb_setsite", "<node> <site>", 2, |_, _| {
-        Err("nothing was set: sites have no meaning with haresources".into())
-    })
+    answer("hb_setsite", "<node> <site>", 2, |_, _| bail!("nothing was set: haresources does not use sites"))
 }
 
 fn list(nodes: &[NodeName]) -> String {
     nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-type Verdict = fn(&[NodeName], &[NodeName]) -> Result<String, String>;
+type Verdict = fn(&[NodeName], &[NodeName]) -> anyhow::Result<String>;
 
-/// Usage without enough words, else the verdict on the named nodes and those of ha.cf.
+/// Prints the usage if arguments are missing. Otherwise calls `verdict` with the named nodes and the configured ones.
 fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
     let words = super::arguments();
     if words.len() < least || words.iter().any(|word| matches!(word.as_str(), "-h" | "--help")) {
@@ -67,7 +64,7 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
     }
     let (sources, around) = crate::machine::surroundings::gather(&super::paths());
     let known = systole_config::read(&sources, &around).configuration.map(|c| c.core.nodes).unwrap_or_default();
-    // What the setters take besides the node is no name.
+    // The second argument of `hb_setweight` and `hb_setsite` is not a node name.
     let named = if least == 2 { words.get(..1).unwrap_or_default() } else { &words };
     match judge(named, &known, verdict) {
         Ok(said) => {
@@ -81,10 +78,10 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
     }
 }
 
-fn judge(words: &[String], known: &[NodeName], verdict: Verdict) -> Result<String, String> {
-    let names = words
-        .iter()
-        .map(|word| NodeName::new(word).map_err(|error| format!("'{}' is no node name: {error}", clean(word, 200))));
+fn judge(words: &[String], known: &[NodeName], verdict: Verdict) -> anyhow::Result<String> {
+    let names = words.iter().map(|word| {
+        NodeName::new(word).map_err(|error| anyhow!("'{}' is not a valid node name: {error}", clean(word, 200)))
+    });
     let names: Vec<NodeName> = names.collect::<Result<_, _>>()?;
     verdict(&names, known)
 }

@@ -1,7 +1,7 @@
-//! `cl_respawn`: runs a program and starts it again whenever it ends, until it ends with the agreed status.
-//! Not here: supervision of groups, which needs no helper.
+//! `cl_respawn`: runs a program and restarts it until it exits with a designated status.
 
 use super::log_line;
+use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, test_kill_process};
 use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
@@ -14,20 +14,20 @@ use systole_sys::wait::{PollFd, PollFlags, poll};
 
 /// Heartbeat's status for "do not start me again".
 const MAGIC: u8 = 100;
-/// A program that ends sooner is started again after this pause only, so that a broken one does not take the machine.
+/// A program that exits within this time is restarted only after the same delay, to limit the load of a crash loop.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the program may take to end when we are told to.
+/// The time between SIGTERM and SIGKILL.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 const USAGE: &str = "\
 Usage: cl_respawn [-m code] [-i ms] [-w ms] [-p pidfile] program [arguments]
-  -m code     exit status of the program that ends it all (100)
+  -m code     exit status after which the program is not restarted (default: 100)
   -p pidfile  holds the process id of cl_respawn while it runs
-  -i, -w      times for apphbd, which does not exist any more; accepted, without effect
-Ends with 0 after the agreed status or a signal, 1 when it could not begin, 2 for wrong arguments.
+  -i, -w      intervals for apphbd; accepted and ignored
+Exit status: 0 after that exit status or a signal, 1 cannot start, 2 invalid arguments.
 ";
 
-/// What the command line says.
+/// The parsed command line.
 #[derive(Debug, PartialEq, Eq)]
 struct Task {
     magic: u8,
@@ -45,7 +45,7 @@ pub fn main() -> ExitCode {
     let task = match read(&words) {
         Ok(task) => task,
         Err(why) => {
-            log_line::error("cl_respawn", &why);
+            log_line::error("cl_respawn", &format!("{why:#}"));
             eprint!("{USAGE}");
             return ExitCode::from(2);
         }
@@ -53,45 +53,45 @@ pub fn main() -> ExitCode {
     match run(&task) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
-            log_line::error("cl_respawn", &why);
+            log_line::error("cl_respawn", &format!("{why:#}"));
             ExitCode::from(1)
         }
     }
 }
 
-/// Options end at the first word that is none: the rest belongs to the program.
-fn read(words: &[String]) -> Result<Task, String> {
+/// Parses options up to the first other argument. The remaining arguments belong to the program.
+fn read(words: &[String]) -> Result<Task> {
     let mut task = Task { magic: MAGIC, pidfile: None, program: Vec::new() };
     let mut words = words.iter();
     while let Some(word) = words.next() {
-        let mut value = || words.next().ok_or(format!("{word} needs a value"));
+        let mut value = || words.next().with_context(|| format!("{word} needs a value"));
         match word.as_str() {
             "-m" => {
                 let text = value()?;
-                task.magic = text.parse().map_err(|_| format!("{text} is no exit status (0 to 255)"))?;
+                task.magic = text.parse().map_err(|_| anyhow!("invalid exit status {text}: expected 0 to 255"))?;
             }
             "-p" => task.pidfile = Some(value()?.into()),
             "-i" | "-w" => {
                 let text = value()?;
-                text.parse::<u64>().map_err(|_| format!("{text} is no time in milliseconds"))?;
+                text.parse::<u64>().map_err(|_| anyhow!("invalid interval {text}: expected milliseconds"))?;
             }
             "--" => {
                 task.program = words.cloned().collect();
                 break;
             }
-            option if option.starts_with('-') => return Err(format!("{option} is no option")),
+            option if option.starts_with('-') => bail!("unknown option {option}"),
             program => {
                 task.program = std::iter::once(program.to_owned()).chain(words.cloned()).collect();
                 break;
             }
         }
     }
-    if task.program.is_empty() { Err("there is no program to run".into()) } else { Ok(task) }
+    if task.program.is_empty() { Err(anyhow!("no program was given")) } else { Ok(task) }
 }
 
-fn run(task: &Task) -> Result<(), String> {
+fn run(task: &Task) -> Result<()> {
     let mut signals = Signals::open(&[Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::Child])
-        .map_err(|error| format!("cannot listen to signals: {error}"))?;
+        .context("cannot set up signal handling")?;
     let _pidfile = task.pidfile.as_deref().map(Pidfile::write).transpose()?;
     loop {
         let begun = Instant::now();
@@ -101,7 +101,7 @@ fn run(task: &Task) -> Result<(), String> {
             Ended::Itself(status) if status.code() == Some(task.magic.into()) => return Ok(()),
             Ended::Itself(status) => {
                 let name = task.program.first().map(String::as_str).unwrap_or_default();
-                log_line::error("cl_respawn", &format!("{name} ended ({status}); it is started again"));
+                log_line::error("cl_respawn", &format!("{name} exited ({status}); restarting it"));
             }
         }
         if begun.elapsed() < PAUSE && told_within(&mut signals, PAUSE)? {
@@ -110,25 +110,21 @@ fn run(task: &Task) -> Result<(), String> {
     }
 }
 
-/// In a process group of its own, so that a signal for it reaches what it started too.
-fn spawn(task: &Task) -> Result<Child, String> {
-    let Some((program, arguments)) = task.program.split_first() else { return Err("there is no program".into()) };
-    Command::new(program)
-        .args(arguments)
-        .process_group(0)
-        .spawn()
-        .map_err(|error| format!("cannot run {program}: {error}"))
+/// Spawns the program in its own process group, so that signals also reach its children.
+fn spawn(task: &Task) -> Result<Child> {
+    let Some((program, arguments)) = task.program.split_first() else { bail!("no program was given") };
+    Command::new(program).args(arguments).process_group(0).spawn().with_context(|| format!("cannot run {program}"))
 }
 
 enum Ended {
     Itself(ExitStatus),
-    /// We were told to end, and it has ended.
+    /// A signal asked `cl_respawn` to exit, and the program was stopped.
     Told,
 }
 
-fn wait(child: &mut Child, signals: &mut Signals) -> Result<Ended, String> {
+fn wait(child: &mut Child, signals: &mut Signals) -> Result<Ended> {
     loop {
-        if let Some(status) = child.try_wait().map_err(|error| error.to_string())? {
+        if let Some(status) = child.try_wait()? {
             return Ok(Ended::Itself(status));
         }
         if told(signals, None)? {
@@ -138,7 +134,7 @@ fn wait(child: &mut Child, signals: &mut Signals) -> Result<Ended, String> {
     }
 }
 
-/// TERM, then patience, then KILL.
+/// Sends SIGTERM, and SIGKILL after a timeout.
 fn end(child: &mut Child, signals: &mut Signals) {
     let _ = kill_group(child.id(), Signal::Terminate);
     let until = Instant::now() + PATIENCE;
@@ -149,14 +145,14 @@ fn end(child: &mut Child, signals: &mut Signals) {
         }
         let _ = told(signals, Some(left));
     }
-    // What the program left in its group must not outlive us unseen.
+    // Also kill any processes that the program left in its group.
     let _ = kill_group(child.id(), Signal::Kill);
     let _ = child.wait();
 }
 
-/// Waits for a signal, at most `limit`; true when one came that tells us to end. A child's end comes back as false.
-fn told(signals: &mut Signals, limit: Option<Duration>) -> Result<bool, String> {
-    poll(&mut [PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)], limit).map_err(|error| error.to_string())?;
+/// Waits up to `limit` for a signal. Returns true for a termination signal, and false for SIGCHLD or a timeout.
+fn told(signals: &mut Signals, limit: Option<Duration>) -> Result<bool> {
+    poll(&mut [PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)], limit)?;
     let mut told = false;
     while let Some(signal) = signals.next() {
         told |= signal != Signal::Child;
@@ -164,8 +160,8 @@ fn told(signals: &mut Signals, limit: Option<Duration>) -> Result<bool, String> 
     Ok(told)
 }
 
-/// Told to end before the limit is over?
-fn told_within(signals: &mut Signals, limit: Duration) -> Result<bool, String> {
+/// Returns true if a termination signal arrives within `limit`.
+fn told_within(signals: &mut Signals, limit: Duration) -> Result<bool> {
     let until = Instant::now() + limit;
     loop {
         let left = until.saturating_duration_since(Instant::now());
@@ -178,17 +174,17 @@ fn told_within(signals: &mut Signals, limit: Duration) -> Result<bool, String> {
     }
 }
 
-/// Removed when dropped.
+/// A pid file that is removed on drop.
 struct Pidfile(PathBuf);
 
 impl Pidfile {
-    fn write(path: &Path) -> Result<Pidfile, String> {
+    fn write(path: &Path) -> Result<Pidfile> {
         let held = std::fs::read_to_string(path).ok().and_then(|text| text.trim().parse().ok()).and_then(Pid::from_raw);
         if let Some(pid) = held.filter(|pid| test_kill_process(*pid).is_ok()) {
-            return Err(format!("{} belongs to process {}, which runs", path.display(), pid.as_raw_pid()));
+            return Err(anyhow!("{} belongs to process {}, which is still running", path.display(), pid.as_raw_pid()));
         }
         std::fs::write(path, format!("{}\n", std::process::id()))
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+            .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Pidfile(path.to_owned()))
     }
 }
@@ -204,7 +200,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn task(line: &str) -> Result<Task, String> {
+    fn task(line: &str) -> Result<Task> {
         read(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     }
 

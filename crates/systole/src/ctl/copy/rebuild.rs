@@ -1,6 +1,5 @@
-//! `systole replica rebuild`. The script only disconnects and marks its data. The daemon replaces them by an ordinary `rejoin`, once
-//! the primary has the write grant, so a failover is never granted to data that are half copied.
-//! Not here: that `rejoin` (hands/copy).
+//! `systole replica rebuild`. The script only disconnects the replica and marks its data. Once the primary has the
+//! write grant, the daemon replaces the data through a normal `rejoin`, so a half-copied replica is never promoted.
 
 use super::{Replica, ReplicaError};
 use crate::ctl::client::{Client, Look};
@@ -20,7 +19,7 @@ pub(super) fn run(replica: &Replica, secret: &str, paths: &Paths) -> Result<(), 
     let before = standby_status(replica, paths)?;
     replica.run("rebuild", &[("HA_SECRET", secret)])?;
     println!(
-        "Rebuilding {}. This goes on if you press Ctrl-C; `systole status` shows the progress.",
+        "Rebuilding {}. The rebuild continues if you press Ctrl-C; `systole status` shows the progress.",
         replica.script.word
     );
     let (mut has_begun, mut failures, mut shown, mut progressed) = (false, 0, None, Instant::now());
@@ -50,7 +49,7 @@ pub(super) fn run(replica: &Replica, secret: &str, paths: &Paths) -> Result<(), 
             shown = step;
         }
         if now.connected && progressed.elapsed() > STALL_TIMEOUT && !now.complete {
-            println!("The data are copied, and the replica is catching up: systole status");
+            println!("The data has been copied, and the replica is catching up; see systole status");
             return Ok(());
         }
         if failures >= ATTEMPTS || progressed.elapsed() > STALL_TIMEOUT {

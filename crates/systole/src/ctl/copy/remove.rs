@@ -1,7 +1,7 @@
-//! `systole replica remove`: finds the node that has every commit, and tells the script whether that is this one.
-//! Not here: undoing the setup (the script).
+//! `systole replica remove`: determines which node has every commit, then runs the script's `remove` verb.
 //!
-//! The record of the grant is kept. A witness remembers its terms, so after another setup they must not start at 1 again.
+//! The record of the write grant is kept: the witness remembers its term numbers, so a later setup must not restart
+//! them at 1.
 
 use super::{Replica, ReplicaError};
 use crate::ctl::client::{Client, ClientError};

@@ -1,4 +1,4 @@
-//! The captures of systole-wire through the command.
+//! Runs `systole decode` on the captured frames of systole-wire.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

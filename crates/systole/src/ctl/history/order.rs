@@ -1,30 +1,29 @@
-//! Events of several nodes in one order: an event comes after everything that its node had heard by then. Only between events of
-//! nodes that did not hear each other the clocks decide, less what they differ by today.
-//! Not here: the page.
+//! Merges the events of several nodes in causal order: an event follows all events that its node knew of at the time.
+//! Other events are ordered by timestamp, corrected for the current clock difference.
 
 use crate::protocol::{Entry, StoryOf};
 use std::collections::BTreeMap;
 use systole_core::NodeName;
 
-/// One line of the page.
+/// One event in the merged history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line<'a> {
     pub node: &'a NodeName,
     pub entry: &'a Entry,
-    /// When it happened by this node's clock.
+    /// The time of the event by this node's clock.
     pub ours_ms: u64,
-    /// Its place goes by what was heard, not by clocks.
+    /// True if the position follows from causal order rather than from timestamps.
     pub sure: bool,
 }
 
-/// What is left of one node's story.
+/// The events of one node that have not been merged yet.
 struct Rest<'a> {
     node: &'a NodeName,
     entries: &'a [Entry],
     ahead_ms: i64,
 }
 
-/// All of them.
+/// Merges the histories of all nodes.
 pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
     let mut rests: Vec<Rest<'_>> = Vec::new();
     for (node, story) in stories {
@@ -39,7 +38,7 @@ pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
             let rest = rests.get(*at)?;
             Some(i64::try_from(rest.entries.first()?.at_ms).unwrap_or(i64::MAX).saturating_sub(rest.ahead_ms))
         };
-        // Books that contradict each other, as of a node that was set up anew, are read by their clocks too.
+        // Fall back to timestamps if the histories contradict each other, as after a node was reinstalled.
         let open = || (0..rests.len()).filter(|at| rests.get(*at).is_some_and(|rest| !rest.entries.is_empty()));
         let Some(next) = free.iter().copied().min_by_key(clock).or_else(|| open().min_by_key(clock)) else {
             return lines;
@@ -52,7 +51,7 @@ pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
     }
 }
 
-/// Everything that its node had heard of by then has its place.
+/// Returns true if all events that causally precede this node's next event have been merged.
 fn is_free(rests: &[Rest<'_>], at: usize) -> bool {
     let Some(head) = rests.get(at).and_then(|rest| rest.entries.first()) else { return false };
     let heard_of = |rest: &Rest<'_>| {

@@ -1,4 +1,4 @@
-//! Two stories in one order, whatever the clocks say.
+//! Tests the merging of histories from nodes whose clocks differ.
 #![allow(clippy::unwrap_used, clippy::panic)]
 use super::*;
 use crate::protocol::Entry;
@@ -7,12 +7,12 @@ fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
-/// An entry of a node whose peer's newest entry was `heard` by then.
+/// Creates an entry that was written when the peer's latest known entry was number `heard`.
 fn entry(number: u64, at_ms: u64, text: &str, (peer, heard): (&str, u64)) -> Entry {
     Entry { number, at_ms, text: text.into(), heard: BTreeMap::from([(node(peer), heard)]) }
 }
 
-/// Beta's clock is ten minutes ahead. Alpha loses its power after its entry 2, and is back at 5.
+/// Beta's clock is ten minutes ahead. Alpha loses power after its second entry and returns later.
 fn stories() -> Stories {
     let minute = 60_000;
     let alpha = vec![
@@ -56,7 +56,7 @@ fn what_was_heard_of_comes_first_and_clocks_decide_only_what_nobody_heard() {
 #[test]
 fn a_node_that_was_set_up_anew_and_one_that_is_silent_hide_nothing() {
     let mut stories = stories();
-    // Its numbers begin below what beta remembers.
+    // The reinstalled node restarts its numbering below the number that beta remembers.
     let again = StoryOf::Told { ahead_ms: 0, entries: vec![entry(1, 0, "alpha is new", ("beta", 99))] };
     stories.insert(node("alpha"), again);
     assert_eq!(order::of(&stories).len(), 5);
@@ -64,7 +64,7 @@ fn a_node_that_was_set_up_anew_and_one_that_is_silent_hide_nothing() {
     let lines = order::of(&stories);
     let text = page(&stories, &lines);
     assert_eq!(lines.len(), 1);
-    assert!(text.contains("missing is the part of beta: beta does"), "{text}");
+    assert!(text.contains("the events of beta are missing: beta does"), "{text}");
     assert_eq!(text.lines().count(), 3, "{text}");
     let object: serde_json::Value = serde_json::from_str(&object(&stories, &lines)).unwrap();
     assert_eq!((&object["events"][0]["text"], &object["nodes"][1]["node"]), (&"alpha is new".into(), &"beta".into()));

@@ -1,9 +1,9 @@
-//! `systole keys rotate`: the same command runs on every node, and takes a step only when the beats say that all have taken the one
-//! before. Where it stands is in authkeys alone, so it can be interrupted and typed again.
-//! Not here: what a step changes in the file (systole-config), the words for steps (status/keys.rs).
+//! `systole keys rotate`. The command runs on every node, and takes each step only when the heartbeats show that all
+//! nodes have completed the previous one. Progress is stored only in authkeys, so the command can be interrupted and
+//! run again.
 //!
-//! The new key never crosses a link of the cluster: a listener who has the old one would get it. Standard output has its line and
-//! nothing else, so that a pipe through ssh can carry it.
+//! The new key is never sent over a cluster link, where anyone with the old key could read it. Standard output carries
+//! only the key line, so that it can be piped through SSH.
 
 use super::{FILE, KeysArgs};
 use crate::ctl::ask::report;
@@ -14,6 +14,7 @@ use crate::ctl::status::keys::Step;
 use crate::exit;
 use crate::files::keys::source;
 use crate::paths::Paths;
+use anyhow::{Context, Result, anyhow, bail};
 use std::io::{BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,28 +24,11 @@ use systole_core::status::{KeyId, NodeStatus};
 use systole_core::{NodeName, NodeState, Status};
 
 const LOOK: Duration = Duration::from_millis(20);
-/// A wait that takes longer says for whom.
+/// After this delay, the command prints which node it is waiting for.
 const SILENCE: Duration = Duration::from_secs(5);
-/// Frames under the old key may wait this long in a slow serial link, and would be refused with a warning.
+/// Frames with the old key may be queued this long on a slow serial link. Rejecting them would log a warning.
 const ON_THEIR_WAY: Duration = Duration::from_secs(1);
 const LINE_MAX: u64 = 4096;
-
-enum Stopped {
-    Daemon(ClientError),
-    Refused(String),
-}
-
-impl From<ClientError> for Stopped {
-    fn from(error: ClientError) -> Stopped {
-        Stopped::Daemon(error)
-    }
-}
-
-impl From<String> for Stopped {
-    fn from(why: String) -> Stopped {
-        Stopped::Refused(why)
-    }
-}
 
 struct Change<'a> {
     client: Client<'a>,
@@ -54,6 +38,7 @@ struct Change<'a> {
     witness: Option<NodeName>,
 }
 
+/// Runs `systole keys rotate`.
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     let end = Instant::now() + Duration::from_secs(arguments.wait.into());
     let witness = match crate::files::look(paths).files.map(|files| files.configuration.witness) {
@@ -63,19 +48,21 @@ pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     let change = Change { client: Client::of(paths), path: paths.config().join(FILE), end, witness };
     match change.begin(arguments).and_then(|key| change.finish(&key)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Stopped::Daemon(error)) => report(Err(error)),
-        Err(Stopped::Refused(why)) => output::fail(exit::REFUSED, why),
+        Err(error) => match error.downcast::<ClientError>() {
+            Ok(error) => report(Err(error)),
+            Err(error) => output::fail(exit::REFUSED, error),
+        },
     }
 }
 
-/// Progress is no reason to stop half way when nobody reads it.
+/// Prints progress. Output errors are ignored, so that they cannot interrupt the rotation.
 fn say(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
 impl Change<'_> {
-    /// Step 1, unless it was taken before. Gives the new key.
-    fn begin(&self, arguments: &KeysArgs) -> Result<Key, Stopped> {
+    /// Performs step 1, unless it is already done, and returns the new key.
+    fn begin(&self, arguments: &KeysArgs) -> Result<Key> {
         let handed = arguments.join.then(handed).transpose()?;
         let status = self.client.ask(Look)?.status;
         let file = self.read()?;
@@ -83,38 +70,41 @@ impl Change<'_> {
             (Some(key), _) if file.next().or(file.keys().active_key()) == Some(&key) => key,
             (None, Some(next)) => next.clone(),
             (handed, _) => {
-                hindrance(&status, handed.is_some()).map_or(Ok(()), Err)?;
-                let free = || file.free_number().ok_or("authkeys has no free number; take an old key out".to_owned());
+                if let Some(why) = hindrance(&status, handed.is_some()) {
+                    bail!(why);
+                }
+                let free = || file.free_number().context("authkeys has no free key number; remove an old key");
                 let key = handed.map_or_else(|| arguments.method.draw(free()?), Ok)?;
                 self.write(&file.accepting(&key)?)?;
                 key
             }
         };
-        // An interrupted command may have written the file and no more.
+        // An interrupted run may have written the file without notifying the daemon.
         self.client.ask(ReadKeys)?;
         if !arguments.join {
-            say("On each other node type `systole keys rotate --join`, and give it this line:");
+            say("On each other node, run `systole keys rotate --join` and paste this line:");
             let mut out = std::io::stdout().lock();
             let written = out.write_all(&key.line()).and_then(|()| out.flush());
-            written.map_err(|error| format!("cannot write the line: {error}; to go on: systole keys rotate"))?;
+            written
+                .map_err(|error| anyhow!("cannot print the new key: {error}; to resume, run: systole keys rotate"))?;
         }
         Ok(key)
     }
 
-    /// The other steps, and the wait for the last node.
-    fn finish(&self, key: &Key) -> Result<(), Stopped> {
+    /// Performs the remaining steps and waits for all nodes to finish.
+    fn finish(&self, key: &Key) -> Result<()> {
         loop {
             let status = self.client.ask(Look)?.status;
             let here = status.nodes.iter().find(|node| node.me).and_then(|node| node.keys);
             let new = here.map(|keys| keys.next.unwrap_or(keys.signs)).filter(|new| new.index == key.index);
-            let changed = || "authkeys was changed meanwhile; to go on: systole keys rotate".to_owned();
+            let changed = || anyhow!("authkeys was changed during the rotation; to resume, run: systole keys rotate");
             let (new, step) = new.and_then(|new| Some((new, Step::of(here?, new)?))).ok_or_else(changed)?;
             say(&format!("{}: {}", status.node, step.words(key.index)));
             self.await_others(new, step)?;
             let file = self.read()?;
             match step {
                 Step::Refuses => break,
-                _ if file.next() != Some(key) => return Err(changed().into()),
+                _ if file.next() != Some(key) => return Err(changed()),
                 Step::Accepts => self.write(&file.signing(key))?,
                 Step::Signs => {
                     if status.media.iter().any(|medium| medium.link.0.starts_with('/')) {
@@ -125,22 +115,20 @@ impl Change<'_> {
             }
             self.client.ask(ReadKeys)?;
         }
-        say(&format!("Every node has key {} ({}), and no other.", key.index, key.method));
+        say(&format!("Every node now uses only key {} ({}).", key.index, key.method));
         if let Some(witness) = &self.witness {
-            say(&format!(
-                "The witness {witness} still has the old key, and does not count until you copy {FILE} to it."
-            ));
+            say(&format!("The witness {witness} still has the old key, and cannot vote until you copy {FILE} to it."));
         }
         Ok(())
     }
 
-    fn await_others(&self, new: KeyId, step: Step) -> Result<(), Stopped> {
+    fn await_others(&self, new: KeyId, step: Step) -> Result<()> {
         let mut tell_at = Some(Instant::now() + SILENCE);
         loop {
             let status = self.client.ask(Look)?.status;
             let Some(why) = status.nodes.iter().find_map(|node| behind(node, new, step)) else { return Ok(()) };
             if Instant::now() >= self.end {
-                return Err(format!("{why}. The pair works as it is; to go on: systole keys rotate").into());
+                bail!("{why}. The cluster keeps working; to resume, run: systole keys rotate");
             }
             if tell_at.take_if(|at| Instant::now() >= *at).is_some() {
                 say(&format!("waiting: {why}"));
@@ -149,46 +137,50 @@ impl Change<'_> {
         }
     }
 
-    fn read(&self) -> Result<Rotation, String> {
+    fn read(&self) -> Result<Rotation> {
         let file = source(&self.path)?;
         Rotation::of(&file, rustix::process::geteuid().as_raw())
-            .map_err(|why| format!("{}: {why}", self.path.display()))
+            .map_err(|why| anyhow!("{}: {why}", self.path.display()))
     }
 
-    fn write(&self, text: &[u8]) -> Result<(), String> {
-        let unwritten = |error| format!("cannot write {}: {error}. The pair works as it is", self.path.display());
+    fn write(&self, text: &[u8]) -> Result<()> {
+        let unwritten = |error| anyhow!("cannot write {}: {error}. The cluster keeps working", self.path.display());
         replace(&self.path, text).map_err(unwritten)
     }
 }
 
-/// The key in the first line of standard input.
-fn handed() -> Result<Key, String> {
+/// Reads the key from the first line of standard input.
+fn handed() -> Result<Key> {
     let input = std::io::stdin().lock();
     if input.is_terminal() {
         say("Paste the line that the first node has printed:");
     }
     let mut line = Vec::new();
-    input.take(LINE_MAX).read_until(b'\n', &mut line).map_err(|error| format!("cannot read the line: {error}"))?;
-    Rotation::handed(&line).map_err(|why| format!("that is not the line of a key: {why}. Nothing was changed"))
+    input
+        .take(LINE_MAX)
+        .read_until(b'\n', &mut line)
+        .map_err(|error| anyhow!("cannot read the key from standard input: {error}"))?;
+    Rotation::handed(&line).map_err(|why| anyhow!("invalid key line: {why}. Nothing was changed"))
 }
 
-/// Why no change may begin. A node that joins may give up a key of its own, as long as no node signs with that.
+/// Returns the reason why a rotation cannot start. A joining node may discard its own pending key, as long as no node
+/// signs with it.
 fn hindrance(status: &Status, joins: bool) -> Option<String> {
     let pending = status.nodes.iter().find(|node| node.me).and_then(|node| node.keys?.next);
     let of = |node: &NodeStatus| {
         let name = &node.name;
         Some(match node.keys {
-            _ if !is_there(node) => format!("{name} and this node do not hear each other; see: systole status"),
-            None if node.me => "an earlier version of systoled still runs here: systole restart".to_owned(),
+            _ if !is_there(node) => format!("{name} and this node cannot reach each other; see systole status"),
+            None if node.me => "an earlier version of systoled still runs here; run: systole restart".to_owned(),
             None if node.systole == Some(false) => {
                 format!("{name} runs Heartbeat, which changes keys only when stopped")
             }
-            None => format!("{name} has not told of its keys: upgrade it, or try again if it has just started"),
+            None => format!("{name} has not reported its keys; upgrade it, or try again if it has just started"),
             Some(keys) if Some(keys.signs) == pending => {
-                format!("{name} signs with the key of an unfinished change; end that first: systole keys rotate")
+                format!("{name} uses the key of an unfinished rotation; finish that first: systole keys rotate")
             }
             Some(keys) if keys.next.is_some() && !joins => {
-                format!("{name} has begun a change; give its line to: systole keys rotate --join")
+                format!("{name} has already started a rotation; paste its key line into: systole keys rotate --join")
             }
             Some(_) => return None,
         })
@@ -200,16 +192,21 @@ fn is_there(node: &NodeStatus) -> bool {
     node.me || !matches!(node.state, NodeState::Dead | NodeState::Init) && node.hears_us != Some(false)
 }
 
-/// Why this node has not reached that step, if it has not.
+/// Returns the reason why a node has not reached `step`, or `None` if it has.
 fn behind(node: &NodeStatus, new: KeyId, step: Step) -> Option<String> {
     let (name, reached) = (&node.name, node.keys.and_then(|keys| Step::of(keys, new)));
     Some(match reached {
-        _ if !is_there(node) => format!("{name} and this node do not hear each other"),
+        _ if !is_there(node) => format!("{name} and this node cannot reach each other"),
         Some(reached) if reached >= step => return None,
-        Some(_) => format!("{name} is a step behind; if no command runs there: systole keys rotate"),
+        Some(_) => format!("{name} is a step behind; if its rotation was interrupted, run there: systole keys rotate"),
         None if node.keys.is_some_and(|keys| keys.next.is_some()) => {
-            format!("{name} has another new key than this node; give it the line again: systole keys rotate --join")
+            format!(
+                "{name} has a different new key; run `systole keys rotate --join` there and paste the key line \
+                 again"
+            )
         }
-        None => format!("{name} does not have the new key yet; give it the line: systole keys rotate --join"),
+        None => format!(
+            "{name} does not have the new key yet; run `systole keys rotate --join` there and paste the key line"
+        ),
     })
 }

@@ -1,20 +1,21 @@
-//! The devices that switch other nodes off, on the page of `status`.
-//! Not here: why one fails, which stands among the troubles.
+//! The Fences section of the detailed status.
 
 use super::table::{DIM, GREEN, RED, plain, table};
 use crate::protocol::Fencing;
 use crate::time::span;
 
+/// Renders one row for each fence device.
 pub fn lines(all: &[Fencing], colour: bool) -> String {
     let row = |one: &Fencing| {
         let state = match (&one.fails, one.tested_ms) {
             (Some(_), _) => plain("fails", RED),
             (None, Some(_)) => plain("works", GREEN),
-            (None, None) => plain("not known", DIM),
+            (None, None) => plain("unknown", DIM),
         };
-        let age =
-            one.tested_ms.map_or("no good answer yet".to_owned(), |age| format!("last good answer {} ago", span(age)));
-        let age = if one.switched || one.pretends { age } else { format!("{age}; switching is not verified") };
+        let age = one
+            .tested_ms
+            .map_or("no successful check yet".to_owned(), |age| format!("last successful check {} ago", span(age)));
+        let age = if one.switched || one.pretends { age } else { format!("{age}; power-off not tested") };
         vec![plain(one.node.as_str(), ""), plain(&one.device, ""), state, plain(&age, DIM)]
     };
     let mut out = String::new();

@@ -1,5 +1,4 @@
-//! The groups on the status page. Each is named once; among many, those that stand alike share a row.
-//! Not here: what is amiss with them (verdict).
+//! The Groups section of the detailed status. If there are many groups, those in the same state share a row.
 
 use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, aligned, paint, plain};
 use crate::protocol::Finding;
@@ -18,20 +17,20 @@ use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, Status, Warmt
 
 /// Up to this many groups have a row each.
 const FEW: usize = 6;
-/// Periods that began within this time share a row, which shows the shortest.
+/// Groups whose last changes are this close together may share a row, which shows the latest change.
 const TOGETHER_MS: u64 = 60_000;
 /// A step of a replica that has not changed for this long is shown with its age.
 const STALLED_MS: u64 = 10_000;
 
-/// Groups that stand alike; at least one.
+/// One or more groups in the same state.
 struct Row<'a> {
     groups: Vec<&'a GroupStatus>,
     cells: [Cell; 3],
-    /// Lines below it.
+    /// The lines shown below the row.
     notes: String,
 }
 
-/// `now_ms`: when the status was taken.
+/// Appends the section. `now_ms` is the time at which the status was taken.
 pub fn groups(
     out: &mut String,
     status: &Status,
@@ -45,7 +44,7 @@ pub fn groups(
         let unready = is_unready_standby(group, findings);
         let (cells, mut notes) = (cells(group, status, unready), String::new());
         if !group.why.is_empty() && !unready {
-            // The reason for which a running group was started, such as a dead peer, may be long over.
+            // The reason for starting a running group, such as a dead peer, may no longer apply.
             let is_past = group.here == ClaimState::Running && group.left_failed.is_none();
             let why = format!("{}{}", if is_past { "last change: " } else { "" }, clean(&group.why, 1000));
             let _ = writeln!(notes, "    {}", paint(&why, DIM, colour));
@@ -58,9 +57,9 @@ pub fn groups(
         let alike = |row: &&mut Row<'_>| {
             row.cells == cells && row.notes == notes && age(row.groups[0]).abs_diff(age(group)) < TOGETHER_MS
         };
-        match rows.iter_mut().find(alike).filter(|_| status.groups.len() > FEW) {
-            Some(row) => row.groups.push(group),
-            None => rows.push(Row { groups: vec![group], cells, notes }),
+        match rows.iter_mut().find(alike) {
+            Some(row) if status.groups.len() > FEW => row.groups.push(group),
+            _ => rows.push(Row { groups: vec![group], cells, notes }),
         }
     }
     rows.sort_by_key(|row| row.groups[0].serving(&status.node).next().is_some());
@@ -100,7 +99,7 @@ impl Row<'_> {
     }
 }
 
-/// Where it runs, its home, and how it stands on this node.
+/// Returns the cells for the group's active node, its home node, and its state on this node.
 fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
     let serving: Vec<_> = group.serving(&status.node).collect();
     let owner = match (serving.as_slice(), group.here) {
@@ -113,22 +112,24 @@ fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
         ([], _) if !group.owners.is_empty() => plain(&format!("starting on {}", joined(&group.owners)), YELLOW),
         ([], _) if let Some((node, _)) = runs_beyond_reach(group) => plain(&format!("on {node}, unreachable"), YELLOW),
         ([], _) if matches!(group.elsewhere, Some(Elsewhere::Answers { .. })) => plain("on another machine", YELLOW),
-        ([], ClaimState::Want) => plain("nobody yet", RED),
-        ([], _) if group.elsewhere.is_some() => plain("on no node that is heard", RED),
-        ([], _) => plain("nobody", RED),
+        ([], ClaimState::Want) => plain("not running yet", RED),
+        ([], _) if group.elsewhere.is_some() => plain("on no reachable node", RED),
+        ([], _) => plain("not running", RED),
         ([one], _) => plain(&format!("on {one}"), GREEN),
         (many, _) => plain(&format!("on {} AT ONCE", joined(many.iter().copied())), RED),
     };
     let home = match group.follows {
         Some(_) => "follows a leader".to_owned(),
-        None if group.owners.first() == Some(&group.home) => "at home".to_owned(),
-        None => format!("home {}", group.home),
+        None if group.owners.first() == Some(&group.home) => "on its home node".to_owned(),
+        None => format!("home node {}", group.home),
     };
     let here = match group.here {
         ClaimState::Stopping => plain("stopping here", YELLOW),
         ClaimState::Blocked => plain("may still run here", RED),
-        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => plain("does not lead", DIM),
-        _ if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("outdated here", YELLOW),
+        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => {
+            plain("not the leader", DIM)
+        }
+        _ if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("replica stale here", YELLOW),
         _ if group.copy.as_ref().is_some_and(|copy| copy.blocked || !copy.complete || copy.trouble.is_some())
             && group.fitness != Fitness::Failed
             && !group.owners.contains(&status.node) =>
@@ -141,49 +142,53 @@ fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
     [owner, plain(&home, DIM), here]
 }
 
-/// Where its warm services run, on a line of its own.
+/// Appends a line with the state of the group's warm services on each node.
 fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
     let Some(warm) = &group.warm else { return };
     let mine = group.here.runs();
     let here = match warm.here {
-        _ if mine => ("serves", GREEN),
+        _ if mine => ("active", GREEN),
         Warmth::Warm => ("ready", GREEN),
         Warmth::Warming => ("starting", YELLOW),
         Warmth::Unknown if status.maintenance.is_some() => ("not checked during maintenance", DIM),
-        Warmth::Unknown => ("not known", YELLOW),
+        Warmth::Unknown => ("unknown", YELLOW),
         Warmth::Cooling => ("stopping", YELLOW),
         Warmth::Cold => ("not running", RED),
-        Warmth::Stuck => ("does not stop", RED),
+        Warmth::Stuck => ("failed to stop", RED),
     };
     let other = |(name, ready): &(NodeName, bool)| match ready {
-        _ if group.owners.contains(name) => (name.to_string(), "serves", GREEN),
+        _ if group.owners.contains(name) => (name.to_string(), "active", GREEN),
         true => (name.to_string(), "ready", GREEN),
-        false => (name.to_string(), "cannot take it", RED),
+        false => (name.to_string(), "not ready", RED),
     };
     let all = std::iter::once((status.node.to_string(), here.0, here.1)).chain(warm.others.iter().map(other));
     let words: Vec<String> =
         all.map(|(name, word, tone)| format!("{}: {}", clean(&name, 200), paint(word, tone, colour))).collect();
-    let _ = writeln!(out, "    {} {}", paint("warm on every node:", DIM, colour), words.join(", "));
+    let _ = writeln!(out, "    {} {}", paint("warm services:", DIM, colour), words.join(", "));
 }
 
-/// How its two copies stand, on a line of its own.
+/// Appends the state of the group's replica.
 fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
     let Some(copy) = &group.copy else { return };
     let stands = match (copy.complete, copy.behind_bytes) {
-        (true, _) => paint("complete on both nodes", GREEN, colour),
-        (false, Some(bytes @ 1..)) => paint(&format!("{} kB apart", bytes.div_ceil(1000)), YELLOW, colour),
+        (true, _) => paint("in sync", GREEN, colour),
+        (false, Some(bytes @ 1..)) => paint(&format!("{} kB behind", bytes.div_ceil(1000)), YELLOW, colour),
         (false, _) => paint(replica_state(copy), RED, colour),
     };
     let right = match (&copy.right, copy.arbiter) {
-        (Some(node), _) => format!("{node} may go on alone"),
-        (None, Arbiter::Witness(_)) => "the witness says who may go on alone".to_owned(),
-        (None, Arbiter::Fence) => "who has switched the other one off may go on alone".to_owned(),
-        (None, Arbiter::Silence) => "each may go on alone".to_owned(),
-        (None, Arbiter::Nobody) => "nobody may go on alone".to_owned(),
+        (Some(node), _) => format!("{node} may run standalone"),
+        (None, Arbiter::Witness(_)) => "running standalone requires the witness's approval".to_owned(),
+        (None, Arbiter::Fence) => "running standalone requires fencing the peer".to_owned(),
+        (None, Arbiter::Silence) => "either node may run standalone".to_owned(),
+        (None, Arbiter::Nobody) => "neither node may run standalone".to_owned(),
     };
     let trouble = copy.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
-    let _ =
-        writeln!(out, "    {} {stands}; {right} (write grant {}){trouble}", paint("copies:", DIM, colour), copy.number);
+    let _ = writeln!(
+        out,
+        "    {} {stands}; {right} (write grant {}){trouble}",
+        paint("replica:", DIM, colour),
+        copy.number
+    );
     // Blockers and risks are listed with the verdict.
     for detail in copy.details.iter().filter(|detail| matches!(detail.kind, DetailKind::Step | DetailKind::Note)) {
         let stalled = detail.unchanged_ms.filter(|ms| *ms >= STALLED_MS);
@@ -192,7 +197,7 @@ fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
     }
 }
 
-/// Whether this node could take it; of no interest where it runs and is well.
+/// Describes whether this node could run the group. The cell is empty on a healthy active node.
 fn fitness(fitness: Fitness, mine: bool) -> Cell {
     match fitness {
         Fitness::Fit if mine => plain("", ""),

@@ -1,20 +1,19 @@
-//! How far each node is with a change of keys, as its beats tell.
-//! Not here: taking the steps (ctl/keys).
+//! Describes each node's progress in a key rotation, as reported in its heartbeats.
 
 use systole_core::Status;
 use systole_core::status::{KeyId, KeyUse, NodeStatus};
 
-/// What a node does with the new key.
+/// A node's step in a key rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     Accepts,
     Signs,
-    /// It refuses every other key: the change is over there.
+    /// The node rejects all other keys, so its rotation is complete.
     Refuses,
 }
 
 impl Step {
-    /// Nothing for a node that does not have that key.
+    /// Returns the node's step, or `None` if it does not have the new key.
     pub fn of(keys: KeyUse, new: KeyId) -> Option<Step> {
         match (keys.signs == new, keys.next == Some(new)) {
             (false, false) => None,
@@ -24,6 +23,7 @@ impl Step {
         }
     }
 
+    /// Describes the step for the key with this number.
     pub fn words(self, key: u8) -> String {
         match self {
             Step::Accepts => format!("step 1 of 3, accepts key {key}"),
@@ -33,17 +33,17 @@ impl Step {
     }
 }
 
-/// The key that is being changed to, by this node or else by another.
+/// Returns the new key of a rotation in progress, preferring this node's.
 pub fn next(status: &Status) -> Option<KeyId> {
     let all = status.nodes.iter().filter_map(|node| Some((node.me, node.keys?.next?)));
     all.max_by_key(|(me, _)| *me).map(|(_, next)| next)
 }
 
-/// A few words for each node.
+/// Describes the keys of each node.
 pub fn nodes(status: &Status) -> Vec<String> {
     let next = next(status);
     let words = |node: &NodeStatus| match (node.keys, next) {
-        (None, _) => "has not told of its keys".to_owned(),
+        (None, _) => "has not reported its keys".to_owned(),
         (Some(keys), None) => format!("sends with key {}", keys.signs.index),
         (Some(keys), Some(new)) => {
             Step::of(keys, new).map_or_else(|| "does not have the new key".to_owned(), |step| step.words(new.index))

@@ -1,5 +1,4 @@
-//! The page of `systole status` for people: the verdict, what is amiss, then groups, nodes, links, ping nodes.
-//! Not here: what counts as amiss (verdict).
+//! The detailed status of `systole status --verbose` and `systole top`. See summary.rs for the default output.
 
 use super::groups::groups;
 use super::keys;
@@ -17,33 +16,29 @@ use systole_core::status::{Named, NodeStatus, PingStatus, PulseStatus, Verdict, 
 use systole_core::{NodeState, Power, Protocol, Status};
 use systole_sys::wait::wall_ms;
 
-/// How the page is shown.
+/// Display options.
 #[derive(Debug, Clone, Copy)]
 pub struct Style {
     pub colour: bool,
-    /// With the key in use and the statistics of heartbeat gaps.
+    /// Include the key in use and the heartbeat statistics.
     pub verbose: bool,
 }
 
-/// The whole page.
+/// Renders the verdict, the problems and all sections except the fence devices.
 pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
     let (status, age_ms, colour) = (&*seen.status, seen.age_ms, style.colour);
     let mut out = String::new();
-    head(&mut out, status, age_ms, troubles, colour);
-    if let Some(protection) = seen.protection.as_ref().filter(|keys| style.verbose || keys.open().is_some()) {
-        guard(&mut out, protection, colour);
-    }
-    if keys::next(status).is_some() {
-        let text = format!("the key is being changed ({}): systole keys rotate", keys::nodes(status).join("; "));
-        let _ = writeln!(out, "  {} {text}", paint("!", YELLOW, colour));
-    }
+    let age =
+        if age_ms < FRESH_MS { "(updated just now)".to_owned() } else { format!("(updated {} ago)", span(age_ms)) };
+    let _ = writeln!(out, "{}   {}", verdict_line(status, troubles, colour), paint(&age, DIM, colour));
+    warnings(&mut out, seen, troubles, style);
     groups(&mut out, status, &seen.services, &seen.found.findings, wall_ms().saturating_sub(age_ms), colour);
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);
     for node in &status.nodes {
         silence(&mut out, node, style);
     }
     if let Some(all) = &status.voices {
-        table(&mut out, &format!("Voices: {}", voices::in_force(all)), all.voices.iter().map(voice).collect(), colour);
+        table(&mut out, &format!("Quorum: {}", voices::quorum(status)), all.voices.iter().map(voice).collect(), colour);
     }
     table(&mut out, "Safeguards", status.safeguards.iter().map(safeguard).collect(), colour);
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
@@ -57,29 +52,39 @@ pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
     out
 }
 
-fn head(out: &mut String, status: &Status, age_ms: u64, troubles: &[Trouble], colour: bool) {
+/// Returns the first line of the status, without a newline.
+pub fn verdict_line(status: &Status, troubles: &[Trouble], colour: bool) -> String {
     let tone = match worst(troubles) {
         0 if !troubles.iter().any(Trouble::is_doubt) => GREEN,
         0 | exit::DEGRADED => YELLOW,
         _ => RED,
     };
-    let age = if age_ms < FRESH_MS { "answered just now".to_owned() } else { format!("answer {} old", span(age_ms)) };
-    let _ = writeln!(
-        out,
-        "{} {}: {}   {}",
+    format!(
+        "{} {}: {}",
         paint(if terminal::is_utf8() { "●" } else { "*" }, tone, colour),
         paint(status.node.as_str(), BOLD, colour),
         paint(headline(troubles), tone, colour),
-        paint(&format!("({age})"), DIM, colour)
-    );
+    )
+}
+
+/// Appends one line for each problem, including an insecure key and an unfinished key rotation.
+pub fn warnings(out: &mut String, seen: &Seen, troubles: &[Trouble], Style { colour, verbose }: Style) {
     for trouble in troubles {
         let tone = if trouble.code >= exit::DOWN { RED } else { YELLOW };
         let _ = writeln!(out, "  {} {}", paint("!", tone, colour), clean(&trouble.text, 1000));
     }
+    if let Some(protection) = seen.protection.as_ref().filter(|keys| verbose || keys.open().is_some()) {
+        guard(out, protection, colour);
+    }
+    if keys::next(&seen.status).is_some() {
+        let nodes = keys::nodes(&seen.status).join("; ");
+        let text = format!("the key is being changed ({nodes}); to continue, run: systole keys rotate");
+        let _ = writeln!(out, "  {} {text}", paint("!", YELLOW, colour));
+    }
 }
 
-/// What frames prove: a quiet line when only holders of the key are heard, a loud one otherwise. No trouble of this moment,
-/// so the verdict stays.
+/// Appends how heartbeats are protected, as a warning if they can be forged. This is a matter of configuration, so it
+/// does not affect the verdict.
 fn guard(out: &mut String, protection: &Protection, colour: bool) {
     let (sign, text, tone) = match protection.open() {
         Some(open) => ("!", open, YELLOW),
@@ -99,28 +104,30 @@ fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
         (Some(true), Some(version)) => &format!("Systole {version}"),
         (Some(true), None) => "Systole",
         (Some(false), _) => "Heartbeat",
-        (None, _) => "not heard yet",
+        (None, _) => "not seen yet",
     };
     let mut said = Vec::new();
     if node.me {
         said.push(format!("this node, up for {}", span(status.uptime_ms)));
     } else if let Some(age) = node.last_beat_ms {
-        said.push(format!("last beat {} ago", span(age)));
+        said.push(format!("last heartbeat {} ago", span(age)));
     }
     match node.hears_us {
-        Some(true) => said.push("hears us".into()),
-        Some(false) => said.push("does NOT hear us".into()),
+        Some(true) => said.push("receives our heartbeats".into()),
+        Some(false) => said.push("does NOT receive our heartbeats".into()),
         None => {}
     }
     match node.named.first() {
-        Some(Named::WrongKey { last_ms, .. }) => said.push(format!("another KEY than ours, {} ago", span(*last_ms))),
+        Some(Named::WrongKey { last_ms, .. }) => said.push(format!("used a different KEY {} ago", span(*last_ms))),
         Some(Named::Restarting { left_ms }) => said.push(format!("restarting, back within {}", span(*left_ms))),
-        Some(Named::NoDaemon) => said.push("its machine answers, no daemon runs there".into()),
-        Some(Named::WrongVersion { last_ms, .. }) => said.push(format!("unreadable VERSION, {} ago", span(*last_ms))),
+        Some(Named::NoDaemon) => said.push("host is up, but systoled is not running".into()),
+        Some(Named::WrongVersion { last_ms, .. }) => {
+            said.push(format!("used an incompatible VERSION {} ago", span(*last_ms)))
+        }
         _ => {}
     }
     if node.same_configuration == Some(false) {
-        said.push("another configuration than ours".into());
+        said.push("configuration differs".into());
     }
     vec![
         plain(node.name.as_str(), BOLD),
@@ -130,40 +137,40 @@ fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
     ]
 }
 
-/// What a serial cable says of the other machine, behind what it is.
+/// Returns a suffix that describes what a serial link reveals about the peer's power.
 fn power_words(power: Power, proven: bool) -> &'static str {
     match power {
-        Power::On if proven => "; reports the power of the other machine",
-        Power::On => "; seems to report the power of the other machine, and did not see it fall yet",
-        Power::Lost => "; the other machine has no power, or the cable is out",
-        Power::Unreported => "; does not report the power of the other machine",
+        Power::On if proven => "; monitors the peer's power",
+        Power::On => "; appears to monitor the peer's power (not yet confirmed by a power-off)",
+        Power::Lost => "; the peer has no power, or the cable is unplugged",
+        Power::Unreported => "; cannot monitor the peer's power",
     }
 }
 
-/// Whether the verdict on a silent node comes before deadtime, and why not.
+/// Explains whether a peer is declared dead before `deadtime` and, if not, why.
 pub fn limit_words(verdict: Verdict) -> &'static str {
     match verdict {
-        Verdict::Early => "before deadtime",
-        Verdict::Powerless => "before deadtime: a cable to it went dead, and nothing of it answers",
-        Verdict::Pulseless => "before deadtime: its pulse stopped, and nothing of it answers",
-        Verdict::Off => "deadtime: fastdead is off",
+        Verdict::Early => "fast failure detection",
+        Verdict::Powerless => "fast failure detection: a direct cable lost its signal, and the host does not respond",
+        Verdict::Pulseless => "fast failure detection: the host stopped answering probes",
+        Verdict::Off => "deadtime, because fastdead is off",
         Verdict::NoUse => "deadtime",
-        Verdict::Deaf => "deadtime: it does not hear this node",
-        Verdict::Restarting => "it said that it is restarted",
-        Verdict::Unread => "deadtime: frames in its name are refused",
-        Verdict::Learning => "deadtime, until a day was observed",
-        Verdict::NotEarlier => "deadtime: what was observed allows none before it",
-        Verdict::OneLink => "deadtime: fewer than two links are steadily up",
-        Verdict::Unwitnessed => "deadtime: all links may hang on one switch, and no ping node answers",
+        Verdict::Deaf => "deadtime, because the peer does not receive our heartbeats",
+        Verdict::Restarting => "the peer announced a daemon restart",
+        Verdict::Unread => "deadtime, because heartbeats from the peer are being rejected",
+        Verdict::Learning => "deadtime, until heartbeats have been measured for a day",
+        Verdict::NotEarlier => "deadtime, because the measured heartbeat gaps allow no shorter timeout",
+        Verdict::OneLink => "deadtime, because fewer than two links are stable",
+        Verdict::Unwitnessed => "deadtime, because all links may share one switch and no ping node answers",
     }
 }
 
-/// What the pulse of a machine is good for.
+/// Describes the host probe of a peer.
 fn pulse_words(pulse: PulseStatus, verbose: bool) -> String {
     let by = match pulse.answers {
         Some(Protocol::Icmp) => "ICMP",
         Some(Protocol::Arp) => "ARP (ping gets no answer)",
-        None => return "no pulse: it answers neither ping nor ARP on a common network".to_owned(),
+        None => return "no host probe: the node answers neither ping nor ARP on a shared network".to_owned(),
     };
     let gap = if verbose && pulse.worst_gap_ms > 0 {
         format!("; worst gap this week {}", exact(pulse.worst_gap_ms))
@@ -171,36 +178,45 @@ fn pulse_words(pulse: PulseStatus, verbose: bool) -> String {
         String::new()
     };
     match pulse.verdict_ms {
-        Some(ms) => format!("pulse by {by}: dead {} after it stops, if a neighbour answers{gap}", exact(ms)),
-        None => format!("pulse by {by}: no quicker than deadtime{gap}"),
+        Some(ms) => format!(
+            "host probe by {by}: declared dead after {} without a reply, if a neighbour still answers{gap}",
+            exact(ms)
+        ),
+        None => format!("host probe by {by}: no faster than deadtime{gap}"),
     }
 }
 
-/// How long that node may be silent, what was seen of it, and what should be changed.
+/// Appends a peer's failure timeout, its heartbeat statistics and any tuning advice.
 fn silence(out: &mut String, node: &NodeStatus, Style { colour, verbose }: Style) {
-    // Before its first beat initdead counts, and nothing was observed.
-    let Some(silence) = node.silence.as_ref().filter(|_| node.last_beat_ms.is_some()) else { return };
+    // Before the first heartbeat, `initdead` applies and there are no statistics.
+    let (Some(silence), Some(_)) = (&node.silence, node.last_beat_ms) else { return };
     let why = limit_words(silence.verdict);
-    let mut said = format!("{}: dead after {} ({why})", node.name, exact(silence.verdict_ms));
+    let mut said = format!("{}: failure timeout {} ({why})", node.name, exact(silence.verdict_ms));
     if verbose {
         let _ = write!(said, "; worst gap {} in {}", exact(silence.worst_gap_ms), span(silence.watched_s * 1000));
-        let _ = write!(said, ", {} lost, {} near misses", silence.lost, silence.near_misses);
+        let _ = write!(said, ", {} heartbeats lost, {} near timeouts", silence.lost, silence.near_misses);
     }
     if verbose && silence.own_stalls > 0 {
         let _ =
-            write!(said, ", {} stalls of this node, {} at worst", silence.own_stalls, exact(silence.worst_stall_ms));
+            write!(said, ", {} stalls of this node (longest {})", silence.own_stalls, exact(silence.worst_stall_ms));
     }
     let _ = writeln!(out, "    {}", paint(&said, DIM, colour));
     if let Some(pulse) = silence.pulse {
         let _ = writeln!(out, "    {}", paint(&format!("{}: {}", node.name, pulse_words(pulse, verbose)), DIM, colour));
     }
-    if let Some(better) = silence.better_deadtime_ms {
-        let text = format!("by what was observed of {}, `deadtime {}` would fit better", node.name, exact(better));
-        let _ = writeln!(out, "    {} {text}", paint("!", YELLOW, colour));
+    if let Some(advice) = deadtime_advice(node) {
+        let _ = writeln!(out, "    {} {advice}", paint("!", YELLOW, colour));
     }
 }
 
-/// A short time as it is written in ha.cf.
+/// Recommends another `deadtime` if the measured heartbeat gaps of this peer call for it.
+pub fn deadtime_advice(node: &NodeStatus) -> Option<String> {
+    node.last_beat_ms?;
+    let better = exact(node.silence.as_ref()?.better_deadtime_ms?);
+    Some(format!("the measured heartbeat gaps of {} suggest `deadtime {better}` in ha.cf", node.name))
+}
+
+/// Formats a duration in the syntax of ha.cf.
 fn exact(ms: u64) -> String {
     if ms.is_multiple_of(1000) { format!("{}s", ms / 1000) } else { format!("{ms}ms") }
 }
@@ -208,7 +224,9 @@ fn exact(ms: u64) -> String {
 fn links(node: &NodeStatus) -> Vec<Vec<Cell>> {
     let row = |link: &systole_core::status::LinkStatus| {
         let state = if link.up { plain("up", GREEN) } else { plain("down", RED) };
-        let age = link.last_beat_ms.map_or_else(|| "never heard".into(), |ms| format!("last beat {} ago", span(ms)));
+        let age = link
+            .last_beat_ms
+            .map_or_else(|| "no heartbeat yet".into(), |ms| format!("last heartbeat {} ago", span(ms)));
         vec![plain(&format!("{}:{}", node.name, link.link), ""), state, plain(&age, "")]
     };
     node.links.iter().map(row).collect()

@@ -1,5 +1,4 @@
-//! What the daemon told of this moment, with what is amiss in it, and its form for programs.
-//! Not here: the page for people (page).
+//! The daemon's status response, its problems, and its JSON form.
 
 use crate::protocol::decision::OfGroup;
 use crate::protocol::level::Derived;
@@ -13,7 +12,7 @@ use std::collections::BTreeMap;
 use systole_config::Protection;
 use systole_core::{Answer, Status};
 
-/// A status with everything that hands says beside it.
+/// The status of the heart process, together with the data that the hands process adds.
 #[derive(Debug, Clone)]
 pub struct Seen {
     pub status: Box<Status>,
@@ -21,24 +20,26 @@ pub struct Seen {
     pub protection: Option<Protection>,
     pub found: Found,
     pub fences: Vec<Fencing>,
-    /// Where they were asked for.
+    /// The latest decisions, if they were requested.
     pub decisions: Vec<OfGroup>,
     pub level: Option<ProtectionLevel>,
-    /// Why none can be derived.
+    /// The reason why the daemon could not derive a protection level.
     pub no_level: Option<String>,
-    /// By which words people call a group, and its key.
+    /// Maps each name, address or service that identifies a group to the group's key.
     pub called: BTreeMap<String, String>,
-    /// By key, the name that a group was given.
+    /// The configured name of each group, by key.
     pub names: BTreeMap<String, String>,
-    /// By key, the services of a group.
+    /// The services of each group, by key.
     pub services: BTreeMap<String, Vec<String>>,
-    /// Of the program that runs; the first ones do not say it.
+    /// The daemon's version. The earliest releases do not report it.
     pub version: Option<String>,
 }
 
 impl Seen {
+    /// Extracts the status from a response.
+    ///
     /// # Errors
-    /// The reply, where it is no status.
+    /// Returns the reply if it is not a status.
     pub fn of(told: Told) -> Result<Seen, Reply> {
         let Told {
             reply, protection, found, fences, decisions, level, no_level, called, names, services, version, ..
@@ -65,25 +66,28 @@ impl Seen {
         }
     }
 
-    /// Everything amiss, worst first.
+    /// Returns all problems, worst first.
     pub fn troubles(&self) -> Vec<Trouble> {
         let mut all = troubles(&self.status, self.age_ms, &self.found);
         all.extend(self.outdated());
         all
     }
 
-    /// After an upgrade the earlier program runs on, as nobody else knows when it may end.
+    /// Returns a remark if the daemon has not been restarted since an upgrade, which is left to the operator.
     fn outdated(&self) -> Option<Trouble> {
         let runs = match self.version.as_deref() {
             Some(version) if version == crate::VERSION => return None,
             Some(version) => format!("version {}", clean(version, 100)),
             None => "an earlier version".to_owned(),
         };
-        let text = format!("{runs} of systoled still runs here, and {} is installed: systole restart", crate::VERSION);
-        Some(Trouble { code: 0, text })
+        let text = format!(
+            "{runs} of systoled still runs here, but {} is installed; to finish the upgrade, run: systole restart",
+            crate::VERSION
+        );
+        Some(Trouble::new(0, text))
     }
 
-    /// One object for programs. Keys are only ever added.
+    /// Returns the JSON form. Keys may be added, but never changed or removed.
     pub fn object<'a>(&'a self, troubles: &'a [Trouble], level: Option<&'a Derived>) -> Object<'a> {
         let (exit, found) = (worst(troubles), self.found.by_kind());
         Object {
@@ -104,7 +108,7 @@ impl Seen {
         }
     }
 
-    /// What may be dead without anybody seeing it.
+    /// Returns the services that are not monitored.
     pub fn not_watched(&self) -> impl Iterator<Item = &Service> {
         self.found
             .findings
@@ -122,11 +126,11 @@ impl Seen {
 struct Protected<'a> {
     #[serde(flatten)]
     keys: &'a Protection,
-    /// What is open and what to do; null when nothing is.
+    /// The security warning and its fix, or null if the keys are secure.
     open: Option<String>,
 }
 
-/// What `systole status --json` prints.
+/// The output of `systole status --json`.
 #[derive(Debug, Serialize)]
 pub struct Object<'a> {
     verdict: &'static str,
@@ -136,19 +140,19 @@ pub struct Object<'a> {
     protection: Option<Protected<'a>>,
     /// Other machines that answer for addresses of this node, or for all addresses.
     rivals: Vec<Rival>,
-    /// Routes that this node had and has no more.
+    /// Routes that have disappeared from this node.
     lost_routes: Vec<LostRoute>,
-    /// What else hands has found amiss here.
+    /// All other findings on this node.
     findings: Vec<Finding>,
-    /// The devices that switch other nodes off.
+    /// The fence devices for the peers.
     fences: &'a [Fencing],
-    /// Services that may be dead without anybody seeing it.
+    /// Services that are not monitored.
     not_watched: Vec<&'a str>,
-    /// Protection level that holds now, derived from the files and what does not work; null where it was not, or not yet.
+    /// The current protection level, taking faults into account, or null if it is unknown.
     level: Option<u8>,
-    /// That of the files with what is missing for the next one, and what is left of it now.
+    /// The configured level, what the next level requires, and the effect of current faults.
     level_detail: Option<&'a Derived>,
-    /// Of the program that runs; null where it is one of the first, which do not say it.
+    /// The daemon's version, or null for the earliest releases.
     version: Option<&'a str>,
     #[serde(flatten)]
     status: &'a Status,

@@ -1,5 +1,4 @@
-//! Colours and aligned columns of the status page.
-//! Not here: breaking lines for a narrow terminal (ctl/terminal.rs).
+//! ANSI colours and aligned columns for the status.
 
 use crate::ctl::terminal::width;
 use crate::text::clean;
@@ -14,11 +13,12 @@ pub const DIM: &str = "2";
 /// A cell: its text and its colour, empty for none.
 pub type Cell = (String, &'static str);
 
+/// Creates a cell, escaping control characters.
 pub fn plain(text: &str, tone: &'static str) -> Cell {
     (clean(text, 200), tone)
 }
 
-/// Rows in aligned columns under a heading; nothing at all without rows.
+/// Appends a heading and aligned rows, or nothing if there are no rows.
 pub fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) {
     if !rows.is_empty() {
         let _ = writeln!(out, "\n{}", paint(title, BOLD, colour));
@@ -26,7 +26,7 @@ pub fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) 
     }
 }
 
-/// A line for each row.
+/// Returns one line for each row, with the columns aligned.
 pub fn aligned(rows: &[Vec<Cell>], colour: bool) -> impl Iterator<Item = String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widest = |n: usize| rows.iter().filter_map(|row| row.get(n)).map(|(text, _)| width(text)).max().unwrap_or(0);
@@ -40,6 +40,7 @@ pub fn aligned(rows: &[Vec<Cell>], colour: bool) -> impl Iterator<Item = String>
     })
 }
 
+/// Wraps the text in an ANSI style if `colour` is true.
 pub fn paint(text: &str, tone: &str, colour: bool) -> String {
     if colour && !tone.is_empty() && !text.is_empty() { format!("\x1b[{tone}m{text}\x1b[0m") } else { text.to_owned() }
 }

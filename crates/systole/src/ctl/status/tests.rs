@@ -1,6 +1,7 @@
-//! Verdicts, exit statuses and the page, from hand-made pictures.
+//! Tests verdicts, exit statuses and the detailed status against sample statuses.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod summary;
 mod warm;
 
 use super::page::Style;
@@ -29,7 +30,7 @@ fn page(status: &Status, age_ms: u64, troubles: &[Trouble], keys: Option<&Protec
     super::page::page(&seen, troubles, Style { colour, verbose: true })
 }
 
-/// A picture, how it is changed, the exit status, and a word of the first trouble.
+/// Each case has a name, a change to a healthy status, the exit status, and part of the first problem's message.
 #[test]
 fn each_picture_has_its_exit_status() {
     type Change = fn(&mut Status);
@@ -44,9 +45,9 @@ fn each_picture_has_its_exit_status() {
             "(x): nothing is restarted, moved or taken over; to end it: systole maintenance off",
         ),
         ("dead node", |s| s.nodes[1].state = NodeState::Dead, 1, "beta is dead"),
-        ("never heard", |s| s.nodes[1].state = NodeState::Init, 1, "never heard"),
+        ("never heard", |s| s.nodes[1].state = NodeState::Init, 1, "has not been seen"),
         ("link down", |s| s.nodes[1].links[1].up = false, 1, "/dev/ttyS0 to beta is down"),
-        ("one way", |s| s.nodes[1].hears_us = Some(false), 1, "does not hear us"),
+        ("one way", |s| s.nodes[1].hears_us = Some(false), 1, "does not receive our heartbeats"),
         (
             "other key",
             |s| {
@@ -54,7 +55,7 @@ fn each_picture_has_its_exit_status() {
                 s.nodes[1].named = vec![Named::WrongKey { link: LinkName("eth0".into()), last_ms: 100 }];
             },
             1,
-            "another key than ours; it counts as alive",
+            "uses a different key on eth0; it counts as alive",
         ),
         (
             "no daemon",
@@ -63,21 +64,21 @@ fn each_picture_has_its_exit_status() {
                 s.nodes[1].named = vec![Named::NoDaemon];
             },
             1,
-            "its machine answers, but no systoled runs there",
+            "the host is up, but systoled is not running there",
         ),
         ("later version", |s| s.nodes[1].named = vec![Named::LaterVersion { version: 2 }], 1, "upgrade this node too"),
         ("other files", |s| s.nodes[1].same_configuration = Some(false), 1, "differ"),
         ("medium", |s| s.media[0].open = false, 1, "is not open"),
-        ("two owners", |s| s.groups[0].owners.push(NodeName::new("beta").unwrap()), 1, "held by 2 nodes at once"),
+        ("split brain", |s| s.groups[0].owners.push(NodeName::new("beta").unwrap()), 1, "active on 2 nodes at once"),
         ("ping node", |s| s.pings[0].alive = false, 1, "ping node 192.168.1.100 does not answer"),
-        ("hands", |s| s.hands = false, 1, "heart starts it again"),
+        ("hands", |s| s.hands = false, 1, "it is restarted automatically"),
         ("a try", |s| s.groups[0].starting.push(s.node.clone()), 2, "is not up yet: alpha is trying"),
-        ("nobody", |s| s.groups[0].owners.clear(), 2, "runs nowhere"),
+        ("nobody", |s| s.groups[0].owners.clear(), 2, "is not running on any node"),
         (
             "served elsewhere",
             |s| answers(s, Some(true)),
             1,
-            "answers for 192.168.1.236 (02:00:00:00:00:01), and so does",
+            "answers for 192.168.1.236 (02:00:00:00:00:01), and the service responds",
         ),
         ("held elsewhere", |s| answers(s, None), 1, "it is not known where IPaddr2::192.168.1.236/24/eth0:0 runs"),
         ("dead elsewhere", |s| answers(s, Some(false)), 2, "(02:00:00:00:00:01), but the service does not"),
@@ -88,7 +89,7 @@ fn each_picture_has_its_exit_status() {
                 s.groups[0].elsewhere = Some(Elsewhere::Unheard { nodes: vec![NodeName::new("beta").unwrap()] });
             },
             2,
-            "runs on no node that is heard; whether it runs on beta is not known",
+            "is not running on any reachable node, and its state on beta is unknown",
         ),
         (
             "blocked there",
@@ -97,7 +98,7 @@ fn each_picture_has_its_exit_status() {
                 (s.groups[0].blocked_on, s.groups[0].here) = (s.groups[0].owners.clone(), ClaimState::Idle);
             },
             2,
-            "a stop failed on beta, so nobody may take it",
+            "a stop failed on beta, so no other node may start it",
         ),
         ("unchecked", |s| (s.groups[0].fitness, s.groups[0].warm) = (Fitness::Unable, Some(cold())), 1, "not checked"),
         (
@@ -113,13 +114,13 @@ fn each_picture_has_its_exit_status() {
             "waits for a leader",
             |s| follows(s, Lead::NotHere, None),
             2,
-            "it waits for a leader, and here PAGE answers 503",
+            "it is waiting for a leader, and on this node PAGE answers 503",
         ),
         (
             "cannot ask for it",
             |s| follows(s, Lead::Unclear, Some("beta")),
             1,
-            "could not come here now: PAGE answers 503",
+            "cannot move to this node, because the leader check is inconclusive: PAGE answers 503",
         ),
         ("blocked", |s| s.groups[0].here = ClaimState::Blocked, 2, "blocked"),
     ];
@@ -133,7 +134,7 @@ fn each_picture_has_its_exit_status() {
     assert_eq!(worst(&troubles(&status(), 9000)), 1, "an old answer is no proof that all is well");
 }
 
-/// The group follows a leader, which this node is not.
+/// Makes the group follow a leader other than this node.
 fn follows(status: &mut Status, lead: Lead, owner: Option<&str>) {
     let group = &mut status.groups[0];
     group.owners = owner.map(|owner| NodeName::new(owner).unwrap()).into_iter().collect();
@@ -147,10 +148,10 @@ fn a_node_that_does_not_lead_is_well_while_another_one_does() {
     follows(&mut picture, Lead::NotHere, Some("beta"));
     assert_eq!(troubles(&picture, 0), []);
     let text = page(&picture, 12, &[], None, false);
-    assert!(text.contains("  on beta  follows a leader  ") && text.contains("does not lead"), "{text}");
+    assert!(text.contains("  on beta  follows a leader  ") && text.contains("not the leader"), "{text}");
 }
 
-/// Nobody who is heard has it, and a machine answers for its address.
+/// Makes an unknown machine answer for the group's address while no reachable node runs the group.
 fn answers(status: &mut Status, serves: Option<bool>) {
     let (address, by) = ("192.168.1.236".into(), "02:00:00:00:00:01".into());
     status.groups[0].owners.clear();
@@ -164,10 +165,10 @@ fn what_another_machine_answers_for_does_not_run_nowhere() {
     picture.groups[0].here = ClaimState::Want;
     let text = page(&picture, 12, &troubles(&picture, 12), None, false);
     assert!(text.contains("\n  IPaddr2::192.168.1.236/24/eth0:0  on another machine  "), "{text}");
-    assert!(!text.contains("nowhere") && !text.contains("nobody"), "{text}");
+    assert!(!text.contains("not running"), "{text}");
 }
 
-/// beta's service is dead, and ours is not known.
+/// A warm service that is down on beta and unchecked on this node.
 fn cold() -> WarmStatus {
     WarmStatus { here: Warmth::Unknown, others: vec![(NodeName::new("beta").unwrap(), false)] }
 }
@@ -183,7 +184,8 @@ fn many_groups_with_one_trouble_share_its_sentence_and_stand_first() {
     let text = page(&picture, 0, &troubles(&picture, 0), None, false);
     assert!(
         text.contains(
-            "! g30 (and g31, g32 and 17 more) runs nowhere; what keeps it: systole why\n\nGroups\n  20 groups"
+            "! g30 (and g31, g32 and 17 more) is not running on any node; for details, run: systole \
+             why\n\nGroups\n  20 groups"
         ),
         "{text}"
     );
@@ -195,7 +197,7 @@ fn the_worst_comes_first() {
     picture.nodes[1].state = NodeState::Dead;
     picture.groups[0].owners.clear();
     let found = troubles(&picture, 0);
-    assert!(found[0].text.contains("runs nowhere") && found[1].text.contains("is dead"), "{found:?}");
+    assert!(found[0].text.contains("is not running on any node") && found[1].text.contains("is dead"), "{found:?}");
 }
 
 #[test]
@@ -206,12 +208,14 @@ fn what_may_be_dead_unseen_is_not_called_fine() {
     for (service, verdict, code) in [
         (starts(true), "degraded", 1),
         (starts(false), "everything is fine", 0),
-        (service(ServiceState::NotWatched), "not everything is watched", 0),
+        (service(ServiceState::NotWatched), "not everything is monitored", 0),
     ] {
         seen.found.findings = vec![Detail::Service(service).into()];
         let text = for_people(&seen, false);
         assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&seen.troubles()) == code, "{text}");
     }
+    seen.found.findings[0].text = "reworded".into();
+    assert!(seen.troubles()[0].is_doubt(), "the verdict must not depend on the wording");
     assert!(seen.json(&seen.troubles(), None).contains("\"not_watched\": [\n    \"shop\""));
 }
 
@@ -223,19 +227,19 @@ fn the_page_of_a_healthy_pair() {
     picture.nodes[1].version = Some("0.2.0".into());
     let text = page(&picture, 12, &troubles(&picture, 12), None, false);
     let expected = "\
-● alpha: everything is fine   (answered just now)
+● alpha: everything is fine   (updated just now)
 
 Groups
-  shop  on alpha  at home  for at least 2 h 5 min
+  shop  on alpha  on its home node  for at least 2 h 5 min
     last change: home node and beta agreed
 
 Nodes
   alpha  active  Systole        this node, up for 3 d 4 h
-  beta   active  Systole 0.2.0  last beat 0.4 s ago, hears us
+  beta   active  Systole 0.2.0  last heartbeat 0.4 s ago, receives our heartbeats
 
 Links
-  beta:eth0        up  last beat 0.4 s ago
-  beta:/dev/ttyS0  up  last beat 0.9 s ago
+  beta:eth0        up  last heartbeat 0.4 s ago
+  beta:/dev/ttyS0  up  last heartbeat 0.9 s ago
 
 Links of this node
   eth0        open  broadcast, port 694
@@ -260,10 +264,10 @@ fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
         better_deadtime_ms: Some(10_300),
     });
     let text = page(&picture, 12, &[], None, false);
-    let lines = "    beta: dead after 2565ms (before deadtime); worst gap 2050ms in 7 d, 12 lost, 3 near misses, \
-                 2 stalls of this node, 450ms at worst\n    \
-                 beta: pulse by ICMP: dead 1200ms after it stops, if a neighbour answers; worst gap this week 500ms\n    \
-                 ! by what was observed of beta, `deadtime 10300ms` would fit better\n";
+    let lines = "    beta: failure timeout 2565ms (fast failure detection); worst gap 2050ms in 7 d, 12 heartbeats \
+         lost, 3 near timeouts, 2 stalls of this node (longest 450ms)\n    beta: host probe by ICMP: declared \
+         dead after 1200ms without a reply, if a neighbour still answers; worst gap this week 500ms\n    ! the \
+         measured heartbeat gaps of beta suggest `deadtime 10300ms` in ha.cf\n";
     assert!(text.contains(lines), "{text}");
     let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&[], None)).unwrap();
     let wanted = serde_json::json!({
@@ -321,7 +325,7 @@ fn json_holds_verdict_age_and_the_whole_picture() {
     assert_eq!((&value["level"], &value["level_detail"]["missing"]), (&1.into(), &"why".into()));
     assert_eq!(value["nodes"][1]["name"], "beta");
     assert_eq!(value["groups"][0]["key"], "IPaddr2::192.168.1.236/24/eth0:0");
-    assert!(value["troubles"][0].as_str().unwrap().contains("runs nowhere"));
+    assert!(value["troubles"][0].as_str().unwrap().contains("is not running on any node"));
 }
 
 #[test]
@@ -329,9 +333,9 @@ fn what_frames_prove_is_one_line_of_the_page_and_an_object_of_the_json() {
     let key = |index, method| KeyName { index, method };
     let (sha1, crc) = (key(2, Method::Sha1), key(1, Method::Crc));
     for (signs, accepted, line, open) in [
-        (&sha1, vec![], "    frames are signed with sha1 (key 2)\n", false),
-        (&crc, vec![], "  ! crc (key 1) protects nothing: any sender on this network", true),
-        (&sha1, vec![crc.clone()], "  ! crc (key 1) is accepted beside sha1: any sender on this network", true),
+        (&sha1, vec![], "    heartbeats are signed with sha1 (key 2)\n", false),
+        (&crc, vec![], "  ! crc (key 1) provides no authentication: any host on this network", true),
+        (&sha1, vec![crc.clone()], "  ! crc (key 1) is accepted in addition to sha1: any host on this network", true),
     ] {
         let protection = Protection { signs: signs.clone(), accepted };
         let text = page(&status(), 0, &[], Some(&protection), false);
@@ -356,13 +360,14 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
     let seen = Seen { found: serde_json::from_value(lists.clone()).unwrap(), ..seen(&status(), 0) };
     assert_eq!(json!(seen.found), lists);
     let beginnings = [
-        "X also answers for 192.0.2.7, which is here (for 1 min 5 s, last heard 0.5 s ago): ",
-        "X answers this node, but not 192.0.2.7",
-        "X answers for addresses that nobody has (proxy ARP",
-        "192.0.2.7 on eth0 does not expire, as the kernel refuses it a lifetime (no): ",
+        "X also answers for 192.0.2.7, which is active on this node (address conflict for 1 min 5 s, last seen \
+         0.5 s ago);",
+        "X answers this node, but not its service address 192.0.2.7",
+        "X answers for unused addresses (proxy ARP",
+        "192.0.2.7 on eth0 does not expire, because the kernel rejected its lifetime (no);",
         "the default route is gone",
         "the disk is full",
-        "shop runs, but not as it should: slow",
+        "shop is running but unhealthy: slow",
     ];
     let troubles = seen.troubles();
     for (at, begin) in beginnings.iter().enumerate() {

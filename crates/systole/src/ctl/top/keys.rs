@@ -1,5 +1,4 @@
-//! The keys of `top`, which are those of `less`.
-//! Not here: drawing.
+//! Keyboard input for `systole top`, with the key bindings of `less`.
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::stdin;
@@ -8,23 +7,24 @@ use std::time::Duration;
 const CTRL_C: u8 = 3;
 const CTRL_D: u8 = 4;
 const ESCAPE: u8 = 27;
-/// An arrow key sends an escape and more. A slow connection may bring the rest this much later.
+/// How long to wait for the rest of an escape sequence, which a slow connection may delay.
 const REST: Duration = Duration::from_millis(300);
 
+/// The action bound to a key.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Key {
     Quit,
-    /// Downwards; 0 for a key without a meaning.
+    /// Scroll down by this many lines; 0 for an unbound key.
     Lines(isize),
     Pages(isize),
 }
 
-/// Nothing when no key is pressed in that time.
+/// Reads the next key, or returns `None` after the timeout.
 pub fn next(within: Duration) -> Option<Key> {
     Some(key(byte(within)?, std::iter::from_fn(|| byte(REST))))
 }
 
-/// A terminal that is gone reads as Ctrl-D.
+/// Reads one byte. A closed terminal reads as Ctrl-D.
 fn byte(within: Duration) -> Option<u8> {
     let (input, mut byte) = (stdin(), [CTRL_D]);
     let ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&Timespec::try_from(within).ok()?)).ok()?;

@@ -1,30 +1,30 @@
-//! Access to the page: open on loopback, by token elsewhere.
-//! Not here: accounts. A site that has them puts its own proxy before this.
+//! Access control for the web server: open on loopback, by token elsewhere. User accounts are left to a reverse proxy.
 
+use anyhow::anyhow;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST};
 use hyper::{HeaderMap, Uri};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-/// A shorter word could be guessed.
+/// A shorter token could be guessed.
 const SHORTEST: usize = 16;
 const LONGEST: usize = 256;
-/// The cookie that keeps the word, so that it stands in no address after the first.
+/// The cookie that stores the token, so that it appears only in the first URL.
 const NAME: &str = "systole";
 
-/// What a request must show.
+/// The access policy of the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
-    /// Reached from this machine alone: by an address, as localhost, or by one of these names.
+    /// Loopback only. The Host header must be an IP address, localhost or one of these names.
     Local(Vec<String>),
     Token(String),
 }
 
-/// What is to be done with a request.
+/// The access decision for one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Welcome,
-    /// A browser brought the word in the address of the page: it gets a cookie and the address without it.
+    /// The URL has the right token. Set this cookie and redirect to the URL without it.
     Remember(String),
     /// A browser without the token gets a form for it.
     Ask,
@@ -32,46 +32,50 @@ pub enum Verdict {
 }
 
 impl Access {
+    /// Selects the policy for these listen addresses, and reads the token file if there is one.
+    ///
     /// # Errors
-    /// A sentence that says what to do.
-    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> Result<Access, String> {
+    /// Fails if a token is required but missing, unreadable or invalid.
+    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> anyhow::Result<Access> {
         let Some(file) = file else {
             let Some(listen) = places.iter().find(|place| !place.ip().is_loopback()) else {
                 return Ok(Access::Local(names.to_vec()));
             };
-            return Err(format!(
-                "{listen} can be reached from other machines: write a word that browsers must know into webtoken beside ha.cf, \
-                 or give another file with --token-file (make one: openssl rand -hex 16), or listen on 127.0.0.1 and put your \
-                 own proxy before it"
+            return Err(anyhow!(
+                "{listen} is reachable from other machines, so an access token is required. Generate one \
+                 (openssl rand -hex 16) and save it as webtoken next to ha.cf, or pass --token-file. \
+                 Alternatively, listen on 127.0.0.1 behind your own proxy"
             ));
         };
-        let named = |why: String| format!("{}: {why}", file.display());
+        let named = |why: String| anyhow!("{}: {why}", file.display());
         let bytes = std::fs::read(file).map_err(|error| named(error.to_string()))?;
         let text = systole_config::plain_text(&bytes).unwrap_or_default();
         let word = text.trim();
-        // What may stand in a cookie and an address without being written in another way.
+        // Allow only characters that need no escaping in a cookie or URL.
         let plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte));
         if !plain || !(SHORTEST..=LONGEST).contains(&word.len()) {
             return Err(named(format!(
-                "one word of {SHORTEST} to {LONGEST} letters and digits is wanted here (make one: openssl rand -hex 16)"
+                "the token must consist of {SHORTEST} to {LONGEST} letters and digits (to generate one: openssl \
+                 rand -hex 16)"
             )));
         }
         Ok(Access::Token(word.to_owned()))
     }
 
-    /// May this request be answered?
+    /// Decides whether a request may be served.
     pub fn judge(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
         let word = match self {
             Access::Token(word) => word,
             Access::Local(names) if is_this_machine(headers, names) => return Verdict::Welcome,
-            // With DNS rebinding, a foreign page could read ours under a name of its own.
+            // Otherwise another website could read the status through DNS rebinding.
             Access::Local(_) => {
                 return Verdict::Refused(
-                    "this name is not known here: have your proxy send Host: localhost, or allow it: systole web --host NAME",
+                    "unknown Host header: configure your proxy to send Host: localhost, or allow the name with: \
+                     systole web --host NAME",
                 );
             }
         };
-        // The form that asks for the token needs it.
+        // The token form needs the stylesheet.
         if uri.path() == "/page.css" {
             return Verdict::Welcome;
         }
@@ -83,18 +87,19 @@ impl Access {
             return Verdict::Welcome;
         }
         let mut asked = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
-        // A form escapes the tilde, and turns a blank that was pasted with the word into a plus.
+        // A form escapes the tilde, and encodes spaces pasted around the token as plus signs.
         let typed = |value: &str| value.trim_matches('+').replace("%7E", "~");
         match asked.find_map(|(name, value)| (name == "token").then_some(value)).map(typed).as_deref() {
-            // Programs ask with the word each time, and some take a redirect for a good answer.
+            // Do not redirect programs: they send the token every time, and some treat a redirect as success.
             Some(value) if same(value, word) && uri.path() != "/" => Verdict::Welcome,
             Some(value) if same(value, word) => {
-                // Strict would hold the cookie back when a link in a chat is tapped. Nothing can be changed here.
+                // SameSite=Strict would omit the cookie when following a link from a chat. Lax is safe, because the
+                // server is read-only.
                 Verdict::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
             }
             _ if uri.path() == "/" => Verdict::Ask,
             _ => Verdict::Refused(
-                "open this page once with ?token=TOKEN behind its address, or send Authorization: Bearer TOKEN",
+                "an access token is required: append ?token=TOKEN to the URL, or send Authorization: Bearer TOKEN",
             ),
         }
     }
@@ -111,7 +116,7 @@ fn is_this_machine(headers: &HeaderMap, names: &[String]) -> bool {
     named("localhost") || names.iter().any(|known| named(known)) || bare.parse::<IpAddr>().is_ok()
 }
 
-/// In a time that does not tell how much of it was right.
+/// Compares in constant time, so that timing does not reveal how much of a token is right.
 fn same(one: &str, other: &str) -> bool {
     let different = one.bytes().zip(other.bytes()).fold(0, |sum, (a, b)| sum | (a ^ b));
     one.len() == other.len() && different == 0

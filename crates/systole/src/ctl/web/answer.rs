@@ -1,5 +1,4 @@
-//! One request and its answer: the page with its files and its view, `/status.json`, `/events`, `/metrics`, `/owner`.
-//! Not here: who may ask (access), the daemon (picture).
+//! Routes HTTP requests: the page and its assets, `/view.json`, `/status.json`, `/events`, `/metrics` and `/owner`.
 
 use super::access::Verdict;
 use super::server::Server;
@@ -16,18 +15,19 @@ use std::time::Duration;
 use systole_core::ClaimState;
 use tokio::sync::mpsc;
 
-/// A proxy closes a connection on which nothing is said for a while.
+/// The keep-alive interval of event streams, because proxies close idle connections.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
 const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
-/// The page loads its own two files, asks its own server, and nothing else.
+/// The content security policy: the page may only load from and connect to its own server.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; \
                       base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
+/// An HTTP response.
 pub type Reply = Response<Content>;
 
-/// A text, or events as they come.
+/// A response body: complete, or a stream of events.
 #[derive(Debug)]
 pub enum Content {
     Whole(Option<Bytes>),
@@ -58,7 +58,7 @@ impl Body for Content {
     }
 }
 
-/// Answers, whatever was asked.
+/// Handles one request.
 pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     match server.access.judge(request.uri(), request.headers()) {
@@ -78,7 +78,7 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
         return text(
             StatusCode::METHOD_NOT_ALLOWED,
             TEXT,
-            "this server shows; to change something use the command systole\n",
+            "this server is read-only; use the systole command to make changes\n",
         );
     }
     match path {
@@ -90,11 +90,11 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
         "/status.json" => asked(server, JSON, |seen| (StatusCode::OK, picture::object(seen).to_string() + "\n")).await,
         "/metrics" => asked(server, metrics::TYPE, |seen| (StatusCode::OK, metrics::text(seen))).await,
         "/owner" => asked(server, TEXT, |seen| owner(seen, query)).await,
-        _ => text(StatusCode::NOT_FOUND, TEXT, "here are: / /status.json /events /metrics /owner\n"),
+        _ => text(StatusCode::NOT_FOUND, TEXT, "not found; available paths: / /status.json /events /metrics /owner\n"),
     }
 }
 
-/// An answer from the daemon of this moment, or 503: never an old one.
+/// Builds a response from the current status. Returns 503 rather than stale data.
 async fn asked(server: &Arc<Server>, kind: &'static str, make: impl FnOnce(&Seen) -> (StatusCode, String)) -> Reply {
     match server.ask().await {
         Ok(seen) => {
@@ -105,7 +105,7 @@ async fn asked(server: &Arc<Server>, kind: &'static str, make: impl FnOnce(&Seen
     }
 }
 
-/// 200 where this node serves: the named group, or without a name all that have an owner here at all.
+/// Returns 200 if this node runs the named group or, without a name, any group.
 fn owner(seen: &Seen, query: &str) -> (StatusCode, String) {
     let keys: Vec<&str> = seen.status.groups.iter().map(|group| group.key.as_str()).collect();
     let named = query.split('&').find_map(|pair| pair.strip_prefix("group=")).map(unescaped);
@@ -123,7 +123,7 @@ fn owner(seen: &Seen, query: &str) -> (StatusCode, String) {
     }
 }
 
-/// `%41` is `A`; what is no such form stays as it is.
+/// Decodes percent escapes. Invalid escapes are left unchanged.
 fn unescaped(text: &str) -> String {
     let (mut out, mut rest) = (Vec::new(), text.as_bytes());
     while let Some((byte, after)) = rest.split_first() {
@@ -145,7 +145,7 @@ fn unescaped(text: &str) -> String {
     String::from_utf8_lossy(&out).into_owned()
 }
 
-/// The whole picture each time something has changed.
+/// Streams the whole status whenever it changes.
 fn events(server: &Server) -> Reply {
     let (sender, receiver) = mpsc::channel(1);
     let (mut pictures, turns) = (server.pictures(), Arc::clone(&server.turns));
@@ -161,7 +161,7 @@ fn events(server: &Server) -> Reply {
                 },
                 Err(_) => ":\n\n".to_owned(),
             };
-            // A client that has gone, or takes nothing for long, is not waited for.
+            // Drop a client that has disconnected or stopped reading.
             let sent = tokio::time::timeout(SIGN_OF_LIFE, sender.send(event.into()));
             if !matches!(sent.await, Ok(Ok(()))) {
                 return;

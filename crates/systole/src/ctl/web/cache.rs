@@ -1,5 +1,4 @@
-//! One view for all open pages, so that the daemon and the other node are asked no more often for a hundred than for one.
-//! Not here: what is in it (view).
+//! Caches the view for all open pages, so that the load on the daemon and its peer does not grow with their number.
 
 use super::others::{self, Other};
 use super::{picture, view};
@@ -16,12 +15,13 @@ use tokio::time::{Instant, timeout};
 
 /// A view is shared for this long.
 const FRESH: Duration = Duration::from_millis(250);
-/// What is slow to get is renewed after a change, but no sooner than this: the other node limits the questions in a minute.
+/// The minimum and maximum refresh intervals of slow data. The peer rate-limits history requests.
 const SOONEST: Duration = Duration::from_secs(5);
 const LATEST: Duration = Duration::from_secs(30);
-/// The status waits no longer for it.
+/// How long a view waits for slow data before it uses the previous value.
 const GRACE: Duration = Duration::from_millis(50);
 
+/// The latest view, and the slow data that it is built from.
 #[derive(Debug, Default)]
 pub struct Cache {
     view: Option<(Instant, Bytes)>,
@@ -30,12 +30,18 @@ pub struct Cache {
 }
 
 impl Cache {
+    /// Returns the cached view if it is recent enough.
     pub fn fresh(&self) -> Option<Bytes> {
         self.view.as_ref().filter(|(made, _)| made.elapsed() < FRESH).map(|(_, view)| view.clone())
     }
 
-    /// Makes the view of what the daemon has just said.
-    pub async fn renew(&mut self, seen: Result<Seen, String>, paths: &Paths, places: &[SocketAddr]) -> Bytes {
+    /// Builds and caches the view for a new status.
+    pub async fn renew(
+        &mut self,
+        seen: Result<Seen, picture::StatusError>,
+        paths: &Paths,
+        places: &[SocketAddr],
+    ) -> Bytes {
         let view = match seen {
             Ok(seen) => {
                 let (paths, places, copy) = (paths.clone(), places.to_vec(), seen.clone());
@@ -44,7 +50,7 @@ impl Cache {
                 self.others.renew(Value::Null, move || others::find(&places, &copy)).await;
                 view::of(&seen, &self.stories.value)
             }
-            Err(why) => view::without_daemon(why),
+            Err(why) => view::without_daemon(why.to_string()),
         };
         let view = Bytes::from(json!(view::View { others: self.others.value.clone(), ..view }).to_string());
         self.view = Some((Instant::now(), view.clone()));
@@ -56,7 +62,7 @@ impl Cache {
 #[derive(Debug, Default)]
 struct Slow<T> {
     value: T,
-    /// When it was last asked for, and the state of the pair then.
+    /// The time of the last fetch, and the cluster state at that time.
     asked: Option<(Instant, Value)>,
     fetching: Option<JoinHandle<T>>,
 }

@@ -1,5 +1,4 @@
-//! The figures for Prometheus, in its text form. Each is of the moment of the question.
-//! Not here: what to do about them (the alert rules in the package).
+//! Renders the current status as Prometheus metrics. See packaging/monitoring for the alert rules.
 
 use crate::ctl::status::Seen;
 use crate::protocol::{Rival, Tally};
@@ -10,16 +9,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, NodeState, Rule, Status};
 
-/// What Prometheus wants to hear.
+/// The content type of the Prometheus text format.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// All of them.
+/// Renders all metrics.
 pub fn text(seen: &Seen) -> String {
     let mut page = Page::default();
     page.gauge("systole_build_info", "The version of this program, always 1", [(vec![("version", crate::VERSION)], 1)]);
     page.gauge(
         "systole_status",
-        "The exit status of systole status: 0 all is well, 1 something is amiss, 2 a group is not served",
+        "The exit status of systole status: 0 fine, 1 degraded, 2 a group is down",
         [(vec![], worst(&seen.troubles()))],
     );
     groups(&mut page, seen);
@@ -27,19 +26,20 @@ pub fn text(seen: &Seen) -> String {
     tallies(&mut page, seen);
     peers(&mut page, seen);
     let level = seen.level.iter().map(|level| (vec![], level.number));
-    page.gauge("systole_protection_level", "What one fault more would do: 0 two owners, 4 nothing", level);
+    page.gauge(
+        "systole_protection_level",
+        "The protection level, from 0 (a network fault can cause a split brain) to 4 (no split brain, no lost \
+         writes)",
+        level,
+    );
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let end = seen.status.maintenance.iter().map(|maintenance| (vec![], (now + seconds(maintenance.left_ms)).round()));
-    page.gauge(
-        "systole_maintenance_end_timestamp_seconds",
-        "Until then nothing is restarted, moved or taken over",
-        end,
-    );
+    page.gauge("systole_maintenance_end_timestamp_seconds", "The time when maintenance ends and failover resumes", end);
     let address = |rival: &Rival| Some((rival.address?.to_string(), u8::from(!rival.unanswered)));
     let rivals: Vec<(String, u8)> = seen.found.by_kind().rivals.iter().filter_map(address).collect();
     page.gauge(
         "systole_address_rival",
-        "1 for each address of ours that another machine answers for, too",
+        "1 for each service address on this node that another machine also answers for",
         rivals.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
     );
     findings(&mut page, seen);
@@ -50,12 +50,12 @@ pub fn text(seen: &Seen) -> String {
 
 fn findings(page: &mut Page, seen: &Seen) {
     // Prometheus refuses two samples with the same labels.
-    let mut all = std::collections::BTreeMap::<&str, u8>::new();
+    let mut all = std::collections::BTreeMap::<String, u8>::new();
     for finding in &seen.found.findings {
-        *all.entry(&finding.about).or_default() |= u8::from(!finding.remark);
+        *all.entry(finding.about.identifier()).or_default() |= u8::from(!finding.remark);
     }
-    let all = all.into_iter().map(|(about, weight)| (vec![("about", about)], weight));
-    page.gauge("systole_finding", "What is amiss on this node: 1 needs attention, 0 is a remark", all);
+    let all = all.iter().map(|(about, weight)| (vec![("about", about.as_str())], *weight));
+    page.gauge("systole_finding", "A finding on this node: 1 needs attention, 0 is informational", all);
 }
 
 fn fences(page: &mut Page, seen: &Seen) {
@@ -64,11 +64,7 @@ fn fences(page: &mut Page, seen: &Seen) {
         let age = one.tested_ms.map_or_else(|| "+Inf".to_owned(), |age| seconds(age).to_string());
         (vec![("node", one.node.as_str()), ("number", number), ("device", &one.device)], age)
     });
-    page.gauge(
-        "systole_fence_test_age_seconds",
-        "Age of the last good test of a device that switches that node off",
-        ages,
-    );
+    page.gauge("systole_fence_test_age_seconds", "Time since the last successful check of this fence device", ages);
 }
 
 fn safeguards(page: &mut Page, seen: &Seen) {
@@ -86,24 +82,25 @@ fn groups(page: &mut Page, seen: &Seen) {
     let groups = || seen.status.groups.iter().map(|group| (vec![("group", group.key.as_str())], group));
     page.gauge(
         "systole_group_held",
-        "1 where this node runs the group",
+        "1 while this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
     let copies = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.copy.as_ref()?.complete))));
-    page.gauge("systole_group_copy_complete", "1 while both copies of the group have every confirmed write", copies);
+    page.gauge("systole_group_copy_complete", "1 while the replica of the group has every committed write", copies);
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let blind =
         seen.not_watched().filter_map(|one| Some((vec![("group", key(one.group)?), ("service", &one.service)], 1)));
-    page.gauge("systole_service_not_watched", "1 for each service that may be dead without anybody seeing it", blind);
+    page.gauge("systole_service_not_watched", "1 for each service that is not monitored", blind);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     page.gauge(
         "systole_group_changed_timestamp_seconds",
-        "When the standing of the group on this node last changed",
+        "The time when the state of the group on this node last changed",
         groups().map(|(labels, group)| (labels, (now - seconds(group.since_ms)).round())),
     );
 }
 
-/// What the alert rules rest on. Unlike states, durations can be compared between samples of different moments.
+/// Adds the metrics that the alert rules use. Unlike states, durations can be compared across scrapes at different
+/// times.
 fn durations(page: &mut Page, status: &Status) {
     let nodes = status.nodes.iter().filter(|node| node.state != NodeState::Ping);
     let mut names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
@@ -119,15 +116,11 @@ fn durations(page: &mut Page, status: &Status) {
     };
     let down = |group: &GroupStatus| match &group.period {
         Some(period) if period.on.is_none() => period.for_ms,
-        // An older daemon knows only the age of its own standing.
+        // An older daemon only reports the age of the group's local state.
         None if stands(group, &status.node) == Stands::Down => group.since_ms,
         _ => 0,
     };
-    page.gauge(
-        "systole_group_down_seconds",
-        "How long no node has served the group, as far as this one knows",
-        each(&down),
-    );
+    page.gauge("systole_group_down_seconds", "How long the group has been down, as seen from this node", each(&down));
     let held = |group: &GroupStatus| if group.here == ClaimState::Running { group.since_ms } else { 0 };
     page.gauge("systole_group_held_seconds", "How long this node has run the group without a break", each(&held));
 }
@@ -137,45 +130,53 @@ fn peers(page: &mut Page, seen: &Seen) {
     let peers = || nodes.clone().map(|node| (vec![("node", node.name.as_str())], node));
     page.gauge(
         "systole_node_heard",
-        "1 while that node is heard here",
+        "1 while heartbeats from the peer arrive",
         peers().map(|(labels, node)| (labels, u8::from(!matches!(node.state, NodeState::Dead | NodeState::Init)))),
     );
     let links = nodes.clone().flat_map(|node| node.links.iter().map(move |link| (node, link)));
     page.gauge(
         "systole_link_up",
-        "1 while that node is heard over that link",
+        "1 while heartbeats from the peer arrive on this link",
         links.map(|(node, link)| (vec![("node", node.name.as_str()), ("link", &link.link.0)], u8::from(link.up))),
     );
     page.gauge(
         "systole_beat_gap_seconds",
-        "The longest silence of that node in seven days that it survived",
+        "The longest gap between heartbeats of the running peer in the last seven days",
         peers().filter_map(|(labels, node)| Some((labels, seconds(node.silence.as_ref()?.worst_gap_ms)))),
     );
     let counts = seen.status.voices.iter().map(|voices| (Vec::new(), u8::from(voices.rule == Rule::Majority)));
-    page.gauge("systole_third_voice_counts", "1 while two of three decide; absent without a third voice", counts);
+    page.gauge(
+        "systole_third_voice_counts",
+        "1 while the quorum is active; absent without a witness or third node",
+        counts,
+    );
     page.gauge(
         "systole_configuration_differs",
-        "1 where the files of that node are not those of this one",
+        "1 while the configuration of the peer differs from that of this node",
         peers().filter_map(|(labels, node)| Some((labels, u8::from(!node.same_configuration?)))),
     );
 }
 
-/// What has happened since the machine started.
+/// Adds the counters, which are reset when the machine boots.
 fn tallies(page: &mut Page, seen: &Seen) {
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let known: Vec<(&str, &Tally)> = seen.decisions.iter().filter_map(|of| Some((key(of.group)?, &of.tally))).collect();
-    page.kind("systole_takeovers_total", "counter", "Groups that this node took, by what allowed it");
+    page.kind("systole_takeovers_total", "counter", "Takeovers of the group by this node, by reason");
     for (group, tally) in &known {
         for (ground, count) in &tally.takeovers {
             page.line("systole_takeovers_total", &[("group", group), ("ground", ground.word())], count);
         }
     }
-    page.kind("systole_failures_total", "counter", "Starts, stops and services of the group that failed on this node");
+    page.kind("systole_failures_total", "counter", "Start, stop and service failures of the group on this node");
     for (group, tally) in &known {
         page.line("systole_failures_total", &[("group", group)], tally.failures);
     }
     let name = "systole_takeover_duration_seconds";
-    page.kind(name, "histogram", "From the last word of the former owner, or the decision, until the group ran here");
+    page.kind(
+        name,
+        "histogram",
+        "Time from the last heartbeat of the previous active node, or from the decision, until the group ran here",
+    );
     for (group, tally) in &known {
         let mut sum = 0;
         for (limit, count) in tally.took.buckets() {
@@ -217,7 +218,7 @@ impl Page {
 
     fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         let label = |(name, value): &(&str, &str)| {
-            // Names of groups are people's words.
+            // Group names are user input.
             let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
             format!("{name}=\"{value}\"")
         };

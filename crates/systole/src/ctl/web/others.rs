@@ -1,5 +1,4 @@
-//! Where a browser finds the page of each node. It needs them when its node is gone, or no node has the service address.
-//! Not here: whether they answer.
+//! Finds the URL of each node's status page. The browser offers them when its own node or the service address is down.
 
 use crate::ctl::status::Seen;
 use crate::media::resolve::addresses;
@@ -7,13 +6,14 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use systole_core::NodeState;
 
+/// A link to the status page of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Other {
     pub name: String,
     pub url: String,
 }
 
-/// Both nodes listen at the same `places`. This may wait for a name server.
+/// Returns the URLs, assuming that all nodes listen on the same `places`. May block on DNS.
 pub fn find(places: &[SocketAddr], seen: &Seen) -> Vec<Other> {
     let nodes = seen.status.nodes.iter().filter(|node| node.state != NodeState::Ping);
     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
@@ -21,13 +21,13 @@ pub fn find(places: &[SocketAddr], seen: &Seen) -> Vec<Other> {
     let places: Vec<SocketAddr> = places.iter().copied().filter(|place| !moves(place)).collect();
     let resolve =
         |name: &str, port| addresses(name).into_iter().find(|ip| !ip.is_loopback()).map(|ip| SocketAddr::new(ip, port));
-    // Debian resolves a machine's own name to loopback. Its address is then the one from which it reaches the others.
+    // Debian resolves the local host name to loopback. In that case, use the source address of the route to a peer.
     let own = |port| source(names.iter().find_map(|name| resolve(name, port))?);
     let me = seen.status.node.as_str();
-    choose(&places, &names, |name, port| resolve(name, port).or_else(|| own(port).filter(|_| name == me)))
+    choose(&places, &names, |name, port| resolve(name, port).or_else(|| if name == me { own(port) } else { None }))
 }
 
-/// Asks the kernel for the route; nothing is sent.
+/// Returns the source address of the route to `to`, without sending anything.
 fn source(to: SocketAddr) -> Option<SocketAddr> {
     let socket = std::net::UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
     socket.connect(to).ok()?;
@@ -37,7 +37,7 @@ fn source(to: SocketAddr) -> Option<SocketAddr> {
 fn choose(places: &[SocketAddr], names: &[&str], resolve: impl Fn(&str, u16) -> Option<SocketAddr>) -> Vec<Other> {
     let other = |name: &str, at: String| Other { name: name.to_owned(), url: format!("http://{at}/") };
     if let Some(port) = places.iter().find(|place| place.ip().is_unspecified()).map(SocketAddr::port) {
-        // A phone knows no /etc/hosts of the pair, so an address is better than a name.
+        // Prefer an address, because the name may exist only in the nodes' /etc/hosts.
         let at = |name| resolve(name, port).map_or_else(|| format!("{name}:{port}"), |at| at.to_string());
         return names.iter().map(|name| other(name, at(name))).collect();
     }

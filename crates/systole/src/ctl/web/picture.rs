@@ -1,5 +1,4 @@
-//! What the daemon says of this moment, asked by this process, and the last events in it.
-//! Not here: its forms (answer, metrics), who asks.
+//! Fetches a snapshot of the daemon's status and renders it as JSON, with the latest events.
 
 use crate::ctl::client::{Client, ClientError, Explain};
 use crate::ctl::status::Seen;
@@ -10,12 +9,12 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use systole_core::GroupId;
 
-/// After this the client is told that the daemon does not answer. The mock daemon of the unit tests may be starved for longer.
+/// The timeout for the daemon. It is longer in unit tests, whose mock daemon may be starved of CPU time.
 const WITHIN: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });
-/// Decisions in one picture.
+/// The number of decisions in a snapshot.
 const EVENTS: usize = 10;
 
-/// Something that was decided about a group on this node.
+/// A decision about a group on this node.
 #[derive(Debug, Serialize)]
 struct Event<'a> {
     at_ms: u64,
@@ -24,20 +23,33 @@ struct Event<'a> {
     what: &'a Record,
 }
 
-/// Asks the daemon.
+/// The reason why no current status is available.
+#[derive(Debug, thiserror::Error)]
+pub enum StatusError {
+    #[error("the daemon's heart process is not responding")]
+    Stale,
+    #[error("the daemon does not answer")]
+    Timeout,
+    #[error("the status request was aborted")]
+    Aborted,
+    #[error(transparent)]
+    Client(ClientError),
+}
+
+/// Fetches the current status.
 ///
 /// # Errors
-/// Why there is no answer, or none that is of this moment.
-pub fn ask(paths: &Paths) -> Result<Seen, String> {
+/// Fails if the daemon does not respond, or only has a stale status.
+pub fn ask(paths: &Paths) -> Result<Seen, StatusError> {
     match Client::of(paths).within(WITHIN).ask(Explain { level: true }) {
         Ok(seen) if seen.age_ms == 0 => Ok(seen),
-        Ok(_) => Err("heart, the part of systoled that decides, does not answer".into()),
-        Err(ClientError::Late { .. }) => Err("the daemon does not answer".into()),
-        Err(error) => Err(error.to_string()),
+        Ok(_) => Err(StatusError::Stale),
+        Err(ClientError::Late { .. }) => Err(StatusError::Timeout),
+        Err(error) => Err(StatusError::Client(error)),
     }
 }
 
-/// The object of `systole status --json`, and the last events beside it.
+/// Returns the output of `systole status --json`, extended with the latest events.
 pub fn object(seen: &Seen) -> Value {
     let troubles = seen.troubles();
     let mut object = json!(seen.object(&troubles, None));
@@ -52,7 +64,7 @@ pub fn object(seen: &Seen) -> Value {
     object
 }
 
-/// The newest first.
+/// Returns the latest decisions, newest first.
 fn events<'a>(decisions: &'a [OfGroup], key: impl Fn(GroupId) -> Option<&'a str>) -> Vec<Event<'a>> {
     let of = |of: &'a OfGroup| {
         let group = key(of.group)?;
@@ -64,12 +76,12 @@ fn events<'a>(decisions: &'a [OfGroup], key: impl Fn(GroupId) -> Option<&'a str>
     all
 }
 
-/// A picture without what changes from moment to moment.
+/// Strips ages and other constantly changing values, so that snapshots can be compared.
 pub fn lasting(picture: &Value) -> Value {
     match picture {
         Value::Object(fields) => {
             let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
-            // Their sentences say how long something lasts.
+            // These messages contain durations.
             let still = |(key, value): (&String, &Value)| match &**key {
                 "troubles" => (key.clone(), Value::from(value.to_string().replace(|c: char| c.is_ascii_digit(), ""))),
                 _ => (key.clone(), lasting(value)),

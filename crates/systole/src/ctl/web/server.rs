@@ -1,12 +1,12 @@
-//! The process behind `systole web`: connections, the one asker of the daemon, and the stream of pictures.
-//! Not here: what is answered (answer).
+//! The server of `systole web`: accepts connections, queries the daemon, and feeds the event streams.
 
 use super::access::Access;
 use super::answer::{self, Reply};
 use super::cache::Cache;
-use super::picture;
+use super::picture::{self, StatusError};
 use crate::ctl::status::Seen;
 use crate::paths::Paths;
+use anyhow::Context;
 use hyper::body::Bytes;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -23,20 +23,20 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::task::JoinSet;
 
-/// Open connections: pages that somebody looks at, and some scrapes. The next ones wait.
+/// The limit on open connections. Further clients wait.
 const CONNECTIONS: usize = 1024;
-/// Questions to the daemon at once, which has 64 places for everybody.
+/// The limit on concurrent requests to the daemon, which accepts 64 connections from all its clients together.
 const QUESTIONS: usize = 4;
 /// A client that does not finish its request in this time is dropped.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often the daemon is asked while a stream of events is open.
+/// The polling interval while an event stream is open.
 const LOOK: Duration = Duration::from_millis(500);
-/// A stream gets a picture at least this often.
+/// An event stream receives a snapshot at least this often.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
-/// Between two streams that are told the same news.
+/// The delay between sending an update to one stream and to the next.
 const APART: Duration = Duration::from_millis(1);
 
-/// What all connections share.
+/// The state shared by all connections.
 #[derive(Debug)]
 pub struct Server {
     pub access: Access,
@@ -44,39 +44,39 @@ pub struct Server {
     places: Vec<SocketAddr>,
     cache: Mutex<Cache>,
     questions: Semaphore,
-    /// The newest picture as it is sent to streams; nothing before the first.
+    /// The latest snapshot for event streams; empty until the first poll.
     pictures: watch::Sender<Arc<str>>,
     pub turns: Arc<Turns>,
 }
 
-/// Streams are told one after the other: hundreds in the same moment would keep the kernel from the beats of this machine.
+/// Spaces out writes to event streams. Hundreds of writes at once could delay this node's heartbeats in the kernel.
 #[derive(Debug, Default)]
 pub struct Turns(Mutex<()>);
 
 impl Turns {
-    /// Waits for the next one.
+    /// Waits for the next time slot.
     pub async fn next(&self) {
         let _mine = self.0.lock().await;
         tokio::time::sleep(APART).await;
     }
 }
 
-/// Serves until a signal ends it. Of the addresses that the files of the pair name one is the other node's, and one may move
-/// with a service: `anywhere` takes them also while they are not here.
+/// Serves until SIGTERM or SIGINT. `anywhere` allows binding to addresses that this node does not have, because the
+/// shared configuration may list the peer's address or a service address.
 ///
 /// # Errors
-/// An address cannot be had.
-pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) -> Result<(), String> {
+/// Fails if an address cannot be bound.
+pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| error.to_string())?.block_on(async {
+    runtime?.block_on(async {
         let mut listeners = Vec::new();
         for place in places {
-            let listener = listen(*place, anywhere).map_err(|error| format!("{place}: {error}"))?;
-            let at = listener.local_addr().map_err(|error| error.to_string())?;
+            let listener = listen(*place, anywhere).with_context(|| format!("cannot listen on {place}"))?;
+            let at = listener.local_addr()?;
             println!("systole web: http://{at}/");
             listeners.push(listener);
         }
-        let mut terminate = signal(SignalKind::terminate()).map_err(|error| error.to_string())?;
+        let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
             () = serve_on(listeners, Server::new(access, paths, places)) => {}
             _ = terminate.recv() => {}
@@ -88,7 +88,7 @@ pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) 
 
 fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {
     let socket = if place.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    // The port of one that has just ended can be had at once.
+    // Allow an immediate restart on the same port.
     socket.set_reuseaddr(true)?;
     match place {
         SocketAddr::V4(_) => set_ip_freebind(&socket, anywhere)?,
@@ -98,7 +98,7 @@ fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {
     socket.listen(1024)
 }
 
-/// Answers on these sockets and watches the daemon for them, until dropped.
+/// Serves these sockets and polls the daemon until the future is dropped.
 pub async fn serve_on(listeners: Vec<TcpListener>, server: Server) {
     let (server, places) = (Arc::new(server), Arc::new(Semaphore::new(CONNECTIONS)));
     let mut all = JoinSet::new();
@@ -132,11 +132,12 @@ async fn serve(stream: TcpStream, server: Arc<Server>) {
     });
     let mut connection = http1::Builder::new();
     connection.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(16 * 1024);
-    // A connection that fails concerns its client only, who sees it close.
+    // A connection error only affects that client.
     drop(connection.serve_connection(TokioIo::new(stream), answering).await);
 }
 
 impl Server {
+    /// Creates the shared state of a server that listens on `places`.
     pub fn new(access: Access, paths: Paths, places: &[SocketAddr]) -> Server {
         let (questions, pictures) = (Semaphore::new(QUESTIONS), watch::Sender::new("".into()));
         Server {
@@ -150,22 +151,22 @@ impl Server {
         }
     }
 
-    /// The picture of this moment.
+    /// Fetches the current status.
     ///
     /// # Errors
-    /// Why there is none.
-    pub async fn ask(&self) -> Result<Seen, String> {
+    /// Fails if the daemon does not respond in time.
+    pub async fn ask(&self) -> Result<Seen, StatusError> {
         let asked = async {
-            let place = self.questions.acquire().await.map_err(|error| error.to_string())?;
+            let place = self.questions.acquire().await.map_err(|_| StatusError::Aborted)?;
             let paths = self.paths.clone();
             let seen = tokio::task::spawn_blocking(move || picture::ask(&paths)).await;
             drop(place);
-            seen.map_err(|error| error.to_string())?
+            seen.map_err(|_| StatusError::Aborted)?
         };
-        tokio::time::timeout(2 * LOOK, asked).await.unwrap_or_else(|_| Err("the daemon does not answer".into()))
+        tokio::time::timeout(2 * LOOK, asked).await.unwrap_or(Err(StatusError::Timeout))
     }
 
-    /// What the page draws.
+    /// Returns the JSON that the page renders.
     pub async fn view(&self) -> Bytes {
         let mut cache = self.cache.lock().await;
         match cache.fresh() {
@@ -174,26 +175,27 @@ impl Server {
         }
     }
 
-    /// Each new picture, the present one first.
+    /// Subscribes to snapshots, starting with the current one.
     pub fn pictures(&self) -> watch::Receiver<Arc<str>> {
         let mut pictures = self.pictures.subscribe();
         pictures.mark_changed();
         pictures
     }
 
-    /// Asks for all streams together, and only while there is one. Times that merely go on are no news.
+    /// Polls the daemon once for all event streams, and only while one is open. Changing ages alone do not trigger an
+    /// update.
     async fn watch(self: Arc<Self>) {
         let (mut known, mut said) = (Value::Null, tokio::time::Instant::now());
         loop {
             if self.pictures.receiver_count() == 0 {
-                // The next stream shall not begin with an old picture.
+                // The next stream must not start with a stale snapshot.
                 self.pictures.send_replace("".into());
                 known = Value::Null;
             } else {
                 let picture = match self.ask().await {
                     Ok(seen) => picture::object(&seen),
                     Err(why) => {
-                        serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why })
+                        serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why.to_string() })
                     }
                 };
                 let lasting = picture::lasting(&picture);

@@ -1,4 +1,4 @@
-//! Requests over real connections to a server beside a daemon that a thread plays.
+//! Tests the web server over real connections, with a mock daemon.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod alerts;
@@ -21,7 +21,7 @@ const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 const LOCAL: Access = Access::Local(Vec::new());
 const WORD: &str = "0123456789abcdef";
 
-/// A daemon that says what it is told to say, and a server that asks it. Both end with the test.
+/// A mock daemon with a configurable status, and a web server that queries it.
 struct Room {
     at: SocketAddr,
     status: Arc<Mutex<Option<Status>>>,
@@ -83,7 +83,7 @@ impl Room {
         BufReader::new(stream)
     }
 
-    /// Head and body.
+    /// Returns the response headers and body.
     fn get(&self, path: &str, more: &str) -> (String, String) {
         let request = format!("GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{more}\r\n", self.at);
         let mut text = String::new();
@@ -214,7 +214,7 @@ fn a_strange_name_for_this_machine_and_orders_are_refused() {
 #[test]
 fn other_machines_are_served_only_with_a_word() {
     let outside = "192.0.2.1:6940".parse().unwrap();
-    assert!(Access::of(&[outside], None, &[]).unwrap_err().contains("--token-file"));
+    assert!(Access::of(&[outside], None, &[]).unwrap_err().to_string().contains("--token-file"));
     let file = tempfile::NamedTempFile::new().unwrap();
     for (text, good) in [("0123456789abcdef\r\n", true), ("short", false), ("with a blank inside", false), ("", false)]
     {

@@ -1,5 +1,4 @@
-//! What the page says, in the words of `status`, `history` and the notices. The browser only draws it.
-//! Not here: anything for programs (picture, metrics). This form may change with every version.
+//! Builds the content of the status page, which the browser only renders. This JSON is not a stable interface.
 
 use super::others::Other;
 use crate::ctl::history::{self, Stories};
@@ -18,7 +17,7 @@ use systole_core::status::{GroupStatus, LinkStatus, Named, NodeStatus, VoicesSta
 use systole_core::{NodeState, Rule, Status};
 use systole_sys::wait::wall_ms;
 
-/// The worst first.
+/// The severity that selects a colour, ordered worst first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Tone {
@@ -29,6 +28,7 @@ pub enum Tone {
     Unknown,
 }
 
+/// The content of the page.
 #[derive(Debug, Default, Serialize)]
 pub struct View {
     pub tone: Tone,
@@ -47,6 +47,7 @@ pub struct View {
     pub remarks: Vec<String>,
 }
 
+/// A message with its severity.
 #[derive(Debug, Serialize)]
 pub struct Sentence {
     tone: Tone,
@@ -61,13 +62,15 @@ pub struct Row {
     state: String,
     note: Option<String>,
     links: Vec<Sentence>,
+    /// True for a witness, which the page draws below the pair.
+    witness: bool,
 }
 
-/// The other node may well serve, so this is grey and not red.
+/// Builds the view for an unreachable daemon. It is grey rather than red, because the peer may be serving.
 pub fn without_daemon(why: String) -> View {
     let (headline, time) = ("The daemon does not answer".to_owned(), Local::at(wall_ms()).time());
     View {
-        word: "not known",
+        word: "unknown",
         headline,
         time,
         troubles: vec![Sentence { tone: Tone::Down, text: why }],
@@ -75,6 +78,7 @@ pub fn without_daemon(why: String) -> View {
     }
 }
 
+/// Builds the view from the status and the history.
 pub fn of(seen: &Seen, stories: &Stories) -> View {
     let (status, now_ms) = (&*seen.status, wall_ms());
     let (mut troubles, remarks): (Vec<_>, Vec<_>) =
@@ -98,19 +102,19 @@ pub fn of(seen: &Seen, stories: &Stories) -> View {
         safeguards: status.safeguards.iter().map(safeguard).collect(),
         history: days(stories, now_ms),
         remarks: remarks
-            .chain(status.voices.iter().map(of_voices))
-            .chain(seen.level.iter().map(|level| verdict::with_names(&level.text, status).replace("\n  ", "; ")))
+            .chain(status.voices.iter().map(|_| format!("Quorum: {}", voices::quorum(status))))
+            .chain(seen.level.iter().map(|level| level.text.replace("\n  ", "; ")))
             .collect(),
         ..View::default()
     };
     answered(view, seen, now_ms)
 }
 
-/// Adds the one line that decides whether somebody gets up. It names the groups that stand worst.
+/// Adds the headline, which names the groups in the worst state.
 fn answered(mut view: View, seen: &Seen, now_ms: u64) -> View {
     let (status, me) = (&*seen.status, &seen.status.node);
     let rivals = seen.found.by_kind().rivals;
-    // While all nodes are heard, a rival is a third machine, or the memory of a split that has ended.
+    // While all nodes are reachable, an address conflict comes from a third machine or a split brain that has ended.
     let apart = status.nodes.iter().any(|node| matches!(node.state, NodeState::Dead | NodeState::Init));
     let contested = rivals
         .iter()
@@ -136,16 +140,16 @@ fn answered(mut view: View, seen: &Seen, now_ms: u64) -> View {
         };
         View { headline: say(&down, "is down", "are down"), why, since: latest(&down), ..view }
     } else if !twice.is_empty() {
-        let why = "Mend the links between the nodes: one of them then stops by itself.".to_owned();
+        let why = "Repair the links between the nodes. One node then stops its services automatically.".to_owned();
         View {
             tone: Tone::Down,
             word: "split brain",
-            headline: say(&twice, "is", "are") + " on two machines",
+            headline: say(&twice, "is", "are") + " active on two nodes",
             why,
             ..view
         }
     } else if !unseen.is_empty() {
-        View { headline: say(&unseen, "is", "are") + " on a machine that is not heard", ..view }
+        View { headline: say(&unseen, "is", "are") + " on an unreachable node", ..view }
     } else if status.groups.is_empty() {
         View { headline: "No group is configured".to_owned(), ..view }
     } else {
@@ -155,7 +159,7 @@ fn answered(mut view: View, seen: &Seen, now_ms: u64) -> View {
     }
 }
 
-/// What the service itself said, if its last start here failed.
+/// Returns the error of the group's last operation on this node, if it failed.
 fn last_failure(group: &GroupStatus, seen: &Seen) -> Option<Sentence> {
     let records = &seen.decisions.iter().find(|of| of.group == group.group)?.records;
     let last = records.iter().filter(|record| record.outcome.is_some()).max_by_key(|record| record.at_ms)?;
@@ -172,22 +176,22 @@ fn group(group: &GroupStatus, status: &Status, now_ms: u64) -> Row {
             (if verdict::worst(&verdict::about(group)) == 0 { Tone::Fine } else { Tone::Degraded }, format!("on {on}"))
         }
     };
-    Row { name: group.label().to_owned(), tone, state, note: since(group, now_ms), links: Vec::new() }
+    Row { name: group.label().to_owned(), tone, state, note: since(group, now_ms), links: Vec::new(), witness: false }
 }
 
 fn node(node: &NodeStatus, status: &Status) -> Row {
     let refused = |named: &Named| matches!(named, Named::WrongKey { .. } | Named::WrongVersion { .. });
     let (tone, state) = match node.state {
-        _ if node.named.iter().any(refused) => (Tone::Down, "not understood"),
-        NodeState::Dead => (Tone::Down, "not heard"),
-        NodeState::Init if !node.me => (Tone::Down, "never heard"),
+        _ if node.named.iter().any(refused) => (Tone::Down, "heartbeats rejected"),
+        NodeState::Dead => (Tone::Down, "unreachable"),
+        NodeState::Init if !node.me => (Tone::Down, "never seen"),
         NodeState::Init | NodeState::Up => (Tone::Degraded, "starting"),
         NodeState::Active | NodeState::Ping => (Tone::Fine, "active"),
     };
     let served = status.groups.iter().filter(|one| one.serving(&status.node).any(|by| *by == node.name));
     let note = match served.collect::<Vec<_>>()[..] {
         _ if tone == Tone::Down => node.last_beat_ms.map(|ms| format!("for {}", span(ms))),
-        [] => Some("runs nothing".to_owned()),
+        [] => Some("standby".to_owned()),
         [one] => Some(format!("runs {}", one.label())),
         ref many => Some(format!("runs {} groups", many.len())),
     };
@@ -202,6 +206,7 @@ fn node(node: &NodeStatus, status: &Status) -> Row {
         state: state.to_owned(),
         note,
         links: node.links.iter().map(link).collect(),
+        witness: false,
     }
 }
 
@@ -213,15 +218,22 @@ fn safeguard(check: &Check) -> Row {
     };
     let age = safeguards::age(check);
     let note = check.reason.as_ref().map(|reason| format!("{age}; {reason}")).or(Some(age));
-    Row { name: check.subject.clone(), tone, state: check.result.as_str().to_owned(), note, links: Vec::new() }
+    Row {
+        name: check.subject.clone(),
+        tone,
+        state: check.result.as_str().to_owned(),
+        note,
+        links: Vec::new(),
+        witness: false,
+    }
 }
 
 fn witness(all: &VoicesStatus) -> Option<Row> {
     let voice = all.voices.iter().find(|voice| voice.witness)?;
     let (tone, state) = match (&voice.trouble, all.rule) {
         (None, Rule::Majority) => (Tone::Fine, "witness"),
-        (None, _) => (Tone::Unknown, "witness, not counted yet"),
-        (Some(_), _) => (Tone::Degraded, "witness, not counted"),
+        (None, _) => (Tone::Unknown, "witness, not active yet"),
+        (Some(_), _) => (Tone::Degraded, "witness, not usable"),
     };
     Some(Row {
         name: voice.name.clone(),
@@ -229,15 +241,11 @@ fn witness(all: &VoicesStatus) -> Option<Row> {
         state: state.to_owned(),
         note: Some(voices::word(voice)),
         links: Vec::new(),
+        witness: true,
     })
 }
 
-fn of_voices(all: &VoicesStatus) -> String {
-    let words: String = all.voices.iter().map(|voice| format!("; {} {}", voice.name, voices::word(voice))).collect();
-    format!("Voices: {}{words}", voices::in_force(all))
-}
-
-/// The history of all nodes, day by day, the newest first.
+/// Groups the history of all nodes by day, newest first.
 fn days(stories: &Stories, now_ms: u64) -> Vec<Value> {
     let lines = history::newest(stories, None).into_iter().rev().map(|line| {
         let at = Local::at(line.entry.at_ms);

@@ -1,4 +1,4 @@
-//! The page and the object of hand-made records.
+//! Tests the text and JSON output of `systole why` against sample records.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{object, page};
@@ -13,7 +13,7 @@ fn stage(mark: Mark, of: Option<&str>, at_us: u64, took_us: Option<u64>) -> Stag
     Stage { mark, of: of.map(str::to_owned), at_ns: ns(7_000_000 + at_us), took_ns: took_us.map(ns) }
 }
 
-/// A takeover of Apache; its stages came in another order than they happened.
+/// A takeover of Apache whose stages were recorded out of order.
 fn taken() -> Record {
     let apache = Some("apache2");
     Record {
@@ -48,23 +48,23 @@ fn a_takeover_is_told_in_sentences_and_times() {
     let text = page(&picture, 3, &[(&picture.groups[0], Some(&known))], &[]);
     let dated = undated(&text);
     let expected = "\
-IPaddr2::192.168.1.236/24/eth0:0 runs here, on alpha, for 2 h 5 min: beta is silent on all links.
+IPaddr2::192.168.1.236/24/eth0:0 runs here, on alpha (for 2 h 5 min): beta is silent on all links.
 
-  Taken here from beta DATE: beta is silent on all links.
-  beta counted as dead after 2.0 s without a word (deadtime, until a day was observed).
+  Taken over from beta DATE: beta is silent on all links.
+  beta was declared dead after 2.0 s without a heartbeat (deadtime, until heartbeats have been measured for a day).
   Refused before that, DATE: service alive.
-         0.0 ms             last beat heard from beta
-      2000.0 ms    +2000.0  verdict: beta is dead
-      2000.0 ms       +0.0  taken, and said to the other nodes
+         0.0 ms             last heartbeat received from beta
+      2000.0 ms    +2000.0  beta declared dead
+      2000.0 ms       +0.0  decided to run the group here; peers informed
       2000.3 ms       +0.3  192.0.2.7 up
       2019.4 ms      +19.1  apache2 started, in 18.1 ms
-      2020.0 ms       +0.6  apache2 answers: the first good answer
-  From the verdict to the first good answer: 20.0 ms.
+      2020.0 ms       +0.6  apache2 passed its first health check
+  From failure detection to the first successful health check: 20.0 ms.
 ";
     assert_eq!(dated, expected);
 }
 
-/// The local time of the start of 1970 is another one in each zone.
+/// Masks dates, which depend on the time zone.
 fn undated(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -108,12 +108,14 @@ fn what_does_not_run_here_says_why() {
     (group.here, group.owners) = (ClaimState::Idle, vec![NodeName::new("beta").unwrap()]);
     group.why = "asked for by the operator, to beta".into();
     let text = page(&picture, 0, &[(&picture.groups[0], None)], &[]);
-    let said = "runs on beta. Not on alpha, for 2 h 5 min: asked for by the operator, to beta.\n";
-    assert!(text.contains(said) && text.contains("Nothing was decided"), "{text}");
+    let said = "runs on beta. Inactive on alpha for 2 h 5 min: asked for by the operator, to beta.\n";
+    assert!(text.contains(said) && text.contains("has made no decision"), "{text}");
     let group = &mut picture.groups[0];
     group.owners.clear();
     group.why = "peer daemon silent, address alive".into();
     let text = page(&picture, 5000, &[(&picture.groups[0], None)], &[]);
-    assert!(text.starts_with("Heart does not answer; this is what it knew 5.0 s ago."), "{text}");
-    assert!(text.contains("runs on no node that says so") && text.contains("! ") && text.contains("address alive"));
+    assert!(text.starts_with("The daemon's heart process is not responding; this information is 5.0 s old."), "{text}");
+    assert!(
+        text.contains("is not running on any reachable node") && text.contains("! ") && text.contains("address alive")
+    );
 }

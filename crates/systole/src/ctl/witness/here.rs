@@ -1,5 +1,4 @@
-//! What `status` and `check` say on a witness machine.
-//! Not here: what it does (witness.rs of the crate).
+//! `systole status` and `systole check` on a witness machine.
 
 use crate::ctl::output;
 use crate::exit;
@@ -15,10 +14,10 @@ use std::process::ExitCode;
 use systole_config::{Diagnostic, Duty};
 use systole_core::status::Witnessed;
 
-/// Nobody beats so seldom.
+/// A node counts as unreachable after this time, which exceeds any usual heartbeat interval.
 const SILENT_MS: u64 = 10_000;
 
-/// Exit status 1 for wrong files, and for a node that is not heard or is counted out.
+/// Prints the status. Exits with 1 if a configuration is invalid, or a node is unreachable or excluded.
 pub fn status(pairs: &[Witnessing], json: bool) -> ExitCode {
     let heard = |node: &Witnessed| !node.out && node.last_beat_ms.is_some_and(|ms| ms < SILENT_MS);
     let fine = !pairs.is_empty() && pairs.iter().all(|pair| pair.trouble.is_none() && pair.nodes.iter().all(heard));
@@ -29,10 +28,10 @@ pub fn status(pairs: &[Witnessing], json: bool) -> ExitCode {
             code,
         );
     }
-    let mut text = format!("This machine is a witness: {}\n", if fine { "it hears every node" } else { "degraded" });
+    let mut text = format!("This machine is a witness: {}\n", if fine { "it sees every node" } else { "degraded" });
     for Witnessing { directory, nodes, trouble, .. } in pairs {
         let _ = writeln!(text, "\n{}", directory.display());
-        text.extend(trouble.iter().map(|why| format!("  ! {}; more with: systole check\n", clean(why, 1000))));
+        text.extend(trouble.iter().map(|why| format!("  ! {}; for details, run: systole check\n", clean(why, 1000))));
         text.extend(nodes.iter().map(node));
     }
     output::tell(&text, code)
@@ -40,13 +39,13 @@ pub fn status(pairs: &[Witnessing], json: bool) -> ExitCode {
 
 fn node(Witnessed { node, last_beat_ms, rule, out }: &Witnessed) -> String {
     let heard = match last_beat_ms.zip(*rule) {
-        Some((ms, rule)) => format!("last beat {} ago; there, {}", span(ms), voices::rule(rule)),
-        None => "never heard: does it have the same files, and is the UDP port open here?".to_owned(),
+        Some((ms, rule)) => format!("last heartbeat {} ago; quorum on that node: {}", span(ms), voices::rule(rule)),
+        None => "never seen; check that it has the same configuration, and that the UDP port is open here".to_owned(),
     };
-    format!("  {node}  {}{heard}\n", if *out { "counted out; " } else { "" })
+    format!("  {node}  {}{heard}\n", if *out { "excluded from the quorum; " } else { "" })
 }
 
-/// Exit status 0, or 2 for errors.
+/// Checks the configuration of each cluster. Exits with 2 if there are errors.
 pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
     let (mut text, mut errors, mut duties) = (String::new(), 0, Vec::<Duty>::new());
     for (directory, read) in Duties::below(paths.config()).changes() {
@@ -54,7 +53,7 @@ pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> Ex
             Some(Ok(duty)) if duties.iter().any(|other| other.is_twin_of(&duty)) => {
                 errors += 1;
                 let message = format!(
-                    "{}: another pair has the same key and the same names: systole keygen",
+                    "{}: another cluster has the same key and node names; generate a new key with: systole keygen",
                     directory.display()
                 );
                 let _ = writeln!(

@@ -1,22 +1,22 @@
-//! `systole witness setup`: what a node needs to reach a store. What works already is left as it is.
-//! Not here: trying it (witness.rs).
+//! `systole witness setup`: gives this node access to a witness store. A working setup is left unchanged.
 
 use super::{block_on, client};
 use crate::hands::folder::shell::{NEEDS_SHELL, Ssh};
 use crate::hands::folder::{StoreError, bucket, etcd};
 use crate::state::{Directory, Store, Writer};
+use anyhow::{Context, Result, anyhow};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Read, Write, stdin};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use systole_config::{Configuration, Folder, Witness};
 
-/// The exit status with which ssh says that it could not log in.
+/// The exit status of `ssh` when the login fails.
 const SSH_FAILED: i32 = 255;
-const STRICT_MODES: &str = "An SSH server ignores that file if others can write to it or to the home directory; there: chmod go-w \
-                            ~ ~/.ssh ~/.ssh/authorized_keys";
+const STRICT_MODES: &str = "An SSH server ignores that file if others can write to it or to the home directory; on the server, run: \
+     chmod go-w ~ ~/.ssh ~/.ssh/authorized_keys";
 
-/// A store that answers.
+/// How a witness store was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reached {
     Fully,
@@ -30,16 +30,16 @@ enum NotInstalled {
     NoShell,
 }
 
-pub(super) fn run(witness: &Witness, configuration: &Configuration) -> Result<(), String> {
+pub(super) fn run(witness: &Witness, configuration: &Configuration) -> Result<()> {
     let Witness::Folder(folder) = witness else { return Ok(()) };
     match (folder, reach(folder, configuration)) {
         (_, Ok(Reached::Fully)) => Ok(()),
         // The mount hangs, and would hang this process too.
         (Folder::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
-        // Not its parents: they are missing where the mount is.
+        // Do not create parent directories: if they are missing, the share is probably not mounted.
         (Folder::Dir { path }, _) => match std::fs::create_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
-                Err(format!("{path}: {error}; is it mounted?"))
+                Err(anyhow!("cannot create {path}: {error}; is it mounted?"))
             }
             _ => Ok(()),
         },
@@ -60,13 +60,13 @@ fn reach(folder: &Folder, configuration: &Configuration) -> Result<Reached, Stor
     })
 }
 
-/// Makes the key, and installs it with the forced command for `path` in the place of any earlier line.
-fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configuration) -> Result<(), String> {
+/// Creates the SSH key and installs it with the forced command for `path`, replacing any earlier line for that key.
+fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configuration) -> Result<()> {
     let public_key = public_key(ssh, configuration)?;
-    // Not `restrict`, which the servers of some routers do not know.
+    // The SSH servers of some routers do not support `restrict`.
     let restrictions = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty";
     let line = format!("command=\"{}\",{restrictions} {public_key}\n", Ssh::command(path));
-    // By hand the line may have been put there, and only the key of the host be missing.
+    // Record the host key first: the line may have been installed manually, so that nothing else is missing.
     let known =
         ["BatchMode=yes", "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "LogLevel=ERROR"];
     let _ = Command::new("ssh").args(ssh.words(&known)).arg("true").stdin(Stdio::null()).output();
@@ -75,14 +75,14 @@ fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configurati
         return Ok(());
     }
     let by_hand =
-        format!("add the line above to .ssh/authorized_keys of {}, in the place of any line with that key", ssh.login);
+        format!("add the line above to .ssh/authorized_keys of {}, replacing any line with the same key", ssh.login);
     match install(ssh, &public_key, &line) {
-        Ok(()) if matches!(reach(folder, configuration), Err(StoreError::Credentials(_))) => Err(format!(
+        Ok(()) if matches!(reach(folder, configuration), Err(StoreError::Credentials(_))) => Err(anyhow!(
             "the key is in .ssh/authorized_keys of {}, but the server does not accept it. {STRICT_MODES}",
             ssh.login
         )),
         Ok(()) => Ok(()),
-        Err(NotInstalled::NoShell) => Err(format!("the key cannot be installed for {}: {NEEDS_SHELL}", ssh.login)),
+        Err(NotInstalled::NoShell) => Err(anyhow!("the key cannot be installed for {}: {NEEDS_SHELL}", ssh.login)),
         Err(NotInstalled::NoLogin) if before.is_ok() => {
             println!(
                 "\n{line}\nThe installed line is from an earlier version, and may name another directory: {by_hand}."
@@ -91,38 +91,40 @@ fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configurati
         }
         Err(NotInstalled::NoLogin) => {
             println!("\n{line}");
-            Err(format!("{by_hand}, then run this again. {STRICT_MODES}"))
+            Err(anyhow!("{by_hand}, then run this again. {STRICT_MODES}"))
         }
     }
 }
 
-/// Makes the key unless there is one.
-fn public_key(ssh: &Ssh, configuration: &Configuration) -> Result<String, String> {
+/// Returns the public key, generating the key pair if necessary.
+fn public_key(ssh: &Ssh, configuration: &Configuration) -> Result<String> {
     let keygen = |words: &[&str]| {
         let ended = Command::new("ssh-keygen").args(words).arg("-f").arg(&ssh.key).stdin(Stdio::null()).output();
-        let ended = ended.map_err(|error| format!("ssh-keygen: {error}; install the OpenSSH client"))?;
+        let ended = ended.map_err(|error| anyhow!("ssh-keygen: {error}; install the OpenSSH client"))?;
         let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
         if ended.status.success() {
             Ok(text(&ended.stdout))
         } else {
-            Err(format!("ssh-keygen: {}", text(&ended.stderr)))
+            Err(anyhow!("ssh-keygen: {}", text(&ended.stderr)))
         }
     };
     if !ssh.key.exists() {
         keygen(&["-q", "-t", "ed25519", "-N", "", "-C", &format!("systole on {}", configuration.core.me)])?;
-        println!("Made {}.", ssh.key.display());
+        println!("Created {}.", ssh.key.display());
     }
     keygen(&["-y"])
 }
 
-/// Logs in as the person would, with their password or agent.
+/// Installs the line over SSH, using the operator's password or agent.
 fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> {
     println!(
-        "Logging in to {} once, to put this key into .ssh/authorized_keys. It can only create numbers in the folder.",
+        "Logging in to {} once, to add this key to .ssh/authorized_keys. The key can only create numbered \
+         entries in the witness directory.",
         ssh.login
     );
-    // No `'` and no `!`, as for the script of the folder. The file is rewritten in place, because it may be a link, and only
-    // once its new content is complete. Both nodes may do this at once, so it takes a lock; one that is never released is taken over.
+    // The script avoids `'` and `!`, so that any login shell passes it on unchanged. It rewrites the file in place,
+    // because that may be a link, and only once the new content is complete. Both nodes may run this at once, so it
+    // takes a lock, and ignores a stale one after 20 s.
     let script = format!(
         "sh -c 'umask 077; cd && mkdir -p .ssh && cd .ssh && touch authorized_keys || exit 1; \
          for try in 1 2 3 4 5 6 7 8 9 10; do mkdir systole.lock 2>/dev/null && break; sleep 2; done; \
@@ -142,8 +144,8 @@ fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> 
     }
 }
 
-/// From the variables of Amazon's tools, from the person at the terminal, or from standard input.
-fn keep_keys(directory: &Path) -> Result<(), String> {
+/// Saves S3 credentials from the AWS environment variables, the terminal or standard input.
+fn keep_keys(directory: &Path) -> Result<()> {
     let variables = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).unwrap_or_default());
     let keys = match bucket::credentials(variables.join("\n").as_bytes()) {
         None => bucket::credentials(&read_secret(["Access key", "Secret key"])?),
@@ -152,37 +154,39 @@ fn keep_keys(directory: &Path) -> Result<(), String> {
     keep(directory, bucket::KEYS, keys, "two keys are needed: the access key, then the secret key")
 }
 
-/// From the variables of etcdctl, from the person at the terminal, or from standard input.
-fn keep_password(directory: &Path) -> Result<(), String> {
+/// Saves etcd credentials from the etcdctl environment variables, the terminal or standard input.
+fn keep_password(directory: &Path) -> Result<()> {
     let variables = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| std::env::var(name).unwrap_or_default());
     let login = match etcd::credentials(variables.join("\n").as_bytes()) {
         None => etcd::credentials(&read_secret(["User", "Password"])?),
         login => login,
     };
     let login = login.map(|(user, password)| format!("{user}:{password}"));
-    keep(directory, etcd::PASSWORD, login, "etcd asks for a login: give USER:PASSWORD on standard input")
+    keep(directory, etcd::PASSWORD, login, "etcd requires a login: pass USER:PASSWORD on standard input")
 }
 
-/// Writes a secret for root alone. Without a new one the old one stays.
-fn keep(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<(), String> {
+/// Writes a secret with mode 0600. If `secret` is `None`, an existing file is kept.
+fn keep(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<()> {
     let path = directory.join(name);
-    let Some(secret) = secret else { return if path.exists() { Ok(()) } else { Err(missing.to_owned()) } };
+    let Some(secret) = secret else { return if path.exists() { Ok(()) } else { Err(anyhow!("{missing}")) } };
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
     let store = Store::new(Directory::new(directory).owned_by(user, group, 0o600), Writer::Command);
-    store.replace(name, format!("{secret}\n").as_bytes()).map_err(|error| format!("{}: {error}", path.display()))?;
+    store
+        .replace(name, format!("{secret}\n").as_bytes())
+        .map_err(|error| anyhow!("cannot write {}: {error}", path.display()))?;
     println!("Wrote {}.", path.display());
     Ok(())
 }
 
-/// Two lines from the terminal, of which the second is not shown; without a terminal, standard input.
-fn read_secret(prompts: [&str; 2]) -> Result<Vec<u8>, String> {
+/// Prompts for a name and a hidden secret, or reads standard input if it is not a terminal.
+fn read_secret(prompts: [&str; 2]) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = if stdin().is_terminal() {
         ask(prompts).map(String::into_bytes)
     } else {
         stdin().take(4096).read_to_end(&mut bytes).map(|_| bytes)
     };
-    read.map_err(|error| error.to_string())
+    read.context("cannot read the credentials")
 }
 
 fn ask([name, secret]: [&str; 2]) -> std::io::Result<String> {

@@ -1,5 +1,4 @@
-//! The answers of `cl_status` from a status of the daemon.
-//! Not here: the one word for resources (held), parameters of ha.cf (parameter).
+//! Answers `cl_status` queries from the daemon's status.
 
 use super::held::held;
 use super::{BAD_PARAMETER, NO, OTHER, Said, Sub, Words};
@@ -7,9 +6,10 @@ use crate::VERSION;
 use systole_core::status::{LinkStatus, NodeStatus};
 use systole_core::{LinkName, NodeName, NodeState, Status};
 
-/// What Heartbeat says of every node that nobody gave a weight.
+/// Heartbeat's default node weight.
 const WEIGHT: u32 = 100;
 
+/// Answers one query.
 pub fn said(sub: Sub, words: &Words, status: &Status) -> Said {
     let status = &with_pings(status);
     match sub {
@@ -27,7 +27,7 @@ pub fn said(sub: Sub, words: &Words, status: &Status) -> Said {
     }
 }
 
-/// To Heartbeat a ping node is a node behind the others, with one link that bears its name.
+/// Adds the ping nodes as Heartbeat lists them: after the cluster nodes, each with one link of the same name.
 fn with_pings(status: &Status) -> Status {
     let mut all = status.clone();
     all.nodes.extend(status.pings.iter().map(|ping| NodeStatus {
@@ -118,8 +118,9 @@ fn of_node(sub: Sub, words: &Words, status: &Status) -> Said {
     Said::out(code, if words.sentence { line(&format!("{sentence}{word}")) } else { line(&word) })
 }
 
-/// Name and state of each link to a node, the last one first as Heartbeat has them. Of our own node they are the media;
-/// Heartbeat says there whether it hears itself, and so calls a serial line dead that is well.
+/// Returns the name and state of each link to a node, in reverse order as in Heartbeat. For the local node, a link is
+/// up if it is open. Heartbeat instead reports whether it receives its own heartbeats, and so calls a working serial
+/// link dead.
 fn links(node: &NodeStatus, status: &Status) -> Vec<(String, bool)> {
     if node.me {
         return status.media.iter().rev().map(|medium| (medium.link.to_string(), medium.open)).collect();
@@ -159,7 +160,7 @@ fn link_status(words: &Words, status: &Status) -> Said {
     Said::out(u8::from(!up), text)
 }
 
-/// Nothing registers with this daemon: what ipfail did is part of it.
+/// Reports every client as offline: none can register, and the function of ipfail is built in.
 fn client_status(words: &Words, status: &Status) -> Said {
     let [name, client, ..] = words.rest.as_slice() else { return Said::plain(BAD_PARAMETER, "No enough parameter.") };
     let cannot =
@@ -167,7 +168,7 @@ fn client_status(words: &Words, status: &Status) -> Said {
     match find(name, status) {
         None => cannot(format!("no node {name}")),
         Some(node) if node.systole == Some(false) && matches!(node.state, NodeState::Up | NodeState::Active) => {
-            cannot(format!("{name} runs Heartbeat; ask there"))
+            cannot(format!("{name} runs Heartbeat; run this command there"))
         }
         Some(_) => Said::out(NO, "offline\n"),
     }

@@ -1,14 +1,13 @@
-//! What `rscstatus` says: Heartbeat's one word for what a node holds, taken from what really runs here.
-//! Not here: single groups (`systole status` names them).
+//! `cl_status rscstatus`: summarises in one word which groups run on this node.
 
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, NodeState, Status};
 
-/// `none`, `local`, `foreign`, `all` or `transition`.
+/// Returns `none`, `local`, `foreign`, `all` or `transition`.
 ///
-/// A half (the groups that are at home here, and the others) counts when every group of it runs here; one that could
-/// not be stopped counts too, as something of it may run. A half of which only a part runs here has no word of
-/// Heartbeat's; that is `transition`, like a start or a stop. A group that failed is not held by anybody's wish.
+/// Local groups have this node as their home node; the others are foreign. Each set counts as held if all of its groups
+/// run here. A group that failed to stop counts as running, because parts of it may be. Heartbeat has no word for a
+/// partly held set, so that is `transition`, like a start or a stop.
 pub fn held(status: &Status) -> &'static str {
     let moving = |group: &GroupStatus| matches!(group.here, ClaimState::Starting | ClaimState::Stopping);
     if !status.hands || status.groups.iter().any(moving) {
@@ -21,8 +20,7 @@ pub fn held(status: &Status) -> &'static str {
         (Half::Whole, Half::Whole) | (Half::Empty, Half::Whole) => "all",
         (Half::Free, Half::Whole) => "foreign",
         (Half::Whole, Half::Free) => "local",
-        // Everything there is runs here, and it is at home here: both words are true. Heartbeat says `all` when it is
-        // alone.
+        // All groups are local and run here, so both words apply. Heartbeat reports `all` if no peer is alive.
         (Half::Whole, Half::Empty) => {
             let alive = |state| matches!(state, NodeState::Up | NodeState::Active);
             if status.nodes.iter().any(|node| !node.me && alive(node.state)) { "local" } else { "all" }
@@ -32,9 +30,9 @@ pub fn held(status: &Status) -> &'static str {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Half {
-    /// No group belongs to it.
+    /// The set has no groups.
     Empty,
-    /// Nothing of it runs here.
+    /// None of its groups runs here.
     Free,
     Part,
     Whole,

@@ -1,31 +1,32 @@
-//! `cl_status hbparameter`: a value of ha.cf as it was written.
-//! Not here: what the values mean (systole-config).
+//! `cl_status hbparameter`: prints a value exactly as it is written in ha.cf.
 
 use super::{BAD_PARAMETER, NO, OTHER, Said, Words};
 use crate::ctl::compat::defaults::default_of;
 use crate::paths::Paths;
+use anyhow::Context;
 use std::fs::File;
 use std::io::Read;
 use systole_config::directives::directive;
 use systole_config::{FILE_MAX, printable};
 
-/// The text of ha.cf.
+/// Reads ha.cf.
 ///
 /// # Errors
-/// A sentence: why it cannot be read.
-pub fn file(paths: &Paths) -> Result<String, String> {
+/// Fails if the file cannot be read.
+pub fn file(paths: &Paths) -> anyhow::Result<String> {
     let path = paths.config().join("ha.cf");
     let mut text = Vec::new();
     let read = File::open(&path).and_then(|file| file.take(FILE_MAX as u64).read_to_end(&mut text));
-    read.map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
+    read.with_context(|| format!("cannot read {}", path.display()))?;
     Ok(printable(&text))
 }
 
-pub fn said(words: &Words, ha_cf: impl FnOnce() -> Result<String, String>) -> Said {
+/// Answers `hbparameter`.
+pub fn said(words: &Words, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> Said {
     let Some(name) = &words.parameter else { return Said::error(BAD_PARAMETER, "parameter name required") };
     let text = match ha_cf() {
         Ok(text) => text,
-        Err(why) => return Said::error(OTHER, why),
+        Err(why) => return Said::error(OTHER, format!("{why:#}")),
     };
     match value(&text, name) {
         Some(value) if words.sentence => Said::out(0, format!("Heartbeat parameter {name}'s value: {value}\n")),
@@ -37,8 +38,8 @@ pub fn said(words: &Words, ha_cf: impl FnOnce() -> Result<String, String>) -> Sa
     }
 }
 
-/// The last value of the last line with that directive. Directives that add up (nodes, media) have no one value, here
-/// as in Heartbeat.
+/// Returns the last value on the last line with this directive. As in Heartbeat, cumulative directives such as nodes
+/// and links have no value.
 fn value(text: &str, name: &str) -> Option<String> {
     if directive(name)?.adds_up() {
         return None;

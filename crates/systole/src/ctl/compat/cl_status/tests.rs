@@ -1,5 +1,4 @@
-//! Each question of `cl_status` and the words of its answer, from statuses made by hand.
-//! Not here: real daemons (tests/daemons/names.rs).
+//! Tests the output of each `cl_status` query against sample statuses.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::held::held;
 use super::*;
@@ -96,7 +95,7 @@ fn a_ping_node_is_a_node_of_its_own_type() {
             (0, "\n192.168.1.100\tping\t(nodetype: ping)\n\t192.168.1.100\tup\n"),
             (0, "\n192.168.1.100\tdead\t(nodetype: ping)\n\t192.168.1.100\tdead\n"),
         ),
-        // Nor does it change what is held here.
+        // A ping node does not affect the resource status.
         ("rscstatus", (0, "local\n"), (0, "local\n")),
     ] {
         assert_eq!(ask_of(samples::status_with_ping(), line), Said::out(answers.0, answers.1), "cl_status {line}");
@@ -108,7 +107,7 @@ fn a_ping_node_is_a_node_of_its_own_type() {
 fn what_is_wrong_is_said_on_standard_error_only() {
     for (line, code, error) in [
         ("foo", 11, "foo: invalid sub-command."),
-        ("listnodes -z", 11, "-z is no option"),
+        ("listnodes -z", 11, "unknown option -z"),
         ("nodestatus", 11, "Not enough parameters."),
         ("nodestatus nobody", 11, "incorrect node name"),
         ("nodetype no/body", 11, "incorrect node name"),
@@ -164,7 +163,7 @@ fn states_of_nodes_decide_the_exit_status() {
     assert_eq!(ask_of(status, "clientstatus beta ipfail").code, 13);
 }
 
-/// Groups at home on alpha (`a`) and beta (`b`) with their state here; this node is alpha.
+/// Returns `rscstatus` on alpha for groups with home node alpha (`a`) or beta (`b`) and the given local state.
 fn word(groups: &[(&str, ClaimState)], peer: NodeState) -> &'static str {
     let mut status = samples::status();
     let sample = status.groups.remove(0);
@@ -192,13 +191,13 @@ fn the_word_for_resources_is_the_truth() {
         (&[("a", Idle), ("b", Running)], well, "foreign"),
         (&[("a", Running), ("b", Running)], well, "all"),
         (&[("a", Idle), ("b", Want)], well, "none"),
-        // One of two failed or was moved by hand: no word of Heartbeat's is true.
+        // One of two groups failed or was moved manually, which Heartbeat has no word for.
         (&[("a", Running), ("a", Idle), ("b", Running)], well, "transition"),
         (&[("a", Running), ("b", Running), ("b", Idle)], well, "transition"),
         (&[("a", Starting)], well, "transition"),
         (&[("a", Running), ("b", Stopping)], well, "transition"),
         (&[("a", Blocked), ("b", Idle)], well, "local"),
-        // One half is empty.
+        // There are only local groups, or only foreign ones.
         (&[("a", Running)], well, "local"),
         (&[("a", Running)], dead, "all"),
         (&[("b", Running)], dead, "all"),

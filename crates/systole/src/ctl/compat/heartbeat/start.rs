@@ -1,6 +1,5 @@
-//! Starting the daemon as `heartbeat` did: the files first, then into the background, and a word when it serves or why
-//! not. Where a service manager knows the daemon, the manager starts it.
-//! Not here: the daemon (ctl/daemon.rs).
+//! Starts the daemon as `heartbeat` did: checks the configuration, detaches, and reports the result. If a service
+//! manager knows the daemon, the start is delegated to it.
 
 use crate::ctl::{check, compat};
 use crate::files::{Files, Looked, look};
@@ -14,14 +13,15 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use systole_config::{Diagnostic, Severity};
 
-/// The word by which `heartbeat` calls itself to become the daemon.
+/// The internal option with which `heartbeat` runs itself to become the daemon.
 pub const DETACHED: &str = "--detached";
-/// Heartbeat's status for wrong files.
+/// Heartbeat's exit status for an invalid configuration.
 const BAD_CONFIGURATION: u8 = 6;
-/// Longer waits only a node whose predecessor still stops its services.
+/// The start timeout. A start only takes longer while the previous daemon is still stopping its services.
 const WITHIN: Duration = Duration::from_secs(60);
 const PACE: Duration = Duration::from_millis(50);
 
+/// Starts the daemon, unless it is already running.
 pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
     let Looked { found, files } = look(paths);
     let runs = running::pid(&paths.run_dir);
@@ -36,10 +36,10 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
     }
     if foreground {
         let error = systoled("human", paths).exec();
-        eprintln!("heartbeat: cannot become the daemon: {error}");
+        eprintln!("heartbeat: cannot start the daemon: {error}");
         return ExitCode::from(1);
     }
-    // A daemon beside its manager could be started twice.
+    // Bypassing the service manager could start the daemon twice.
     if let Some(manager) = Manager::installed() {
         return through(manager, "start");
     }
@@ -52,10 +52,10 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
     }
 }
 
-/// Reads the files and shows what is wrong with them.
+/// Reads the configuration and prints its errors.
 ///
 /// # Errors
-/// The exit status, when the node cannot run by them; `then` was printed.
+/// Returns the exit status, after printing `then`, if the configuration is invalid.
 pub fn good_files(paths: &Paths, then: &str) -> Result<(), ExitCode> {
     let (sources, around) = surroundings::gather(paths);
     let reading = systole_config::read(&sources, &around);
@@ -70,7 +70,8 @@ fn bad_files(found: &[Diagnostic], then: &str) -> ExitCode {
     ExitCode::from(BAD_CONFIGURATION)
 }
 
-/// This executable under the daemon's name. By its path, so that the process is called after it.
+/// Builds a command that runs this executable as `systoled`. The real path is used, because it determines the process
+/// name.
 fn systoled(log: &str, paths: &Paths) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into()));
     command.arg0("systoled").args(["--log", log]);
@@ -80,17 +81,17 @@ fn systoled(log: &str, paths: &Paths) -> Command {
     command
 }
 
-/// The child: out of the terminal's session, then the daemon.
+/// Runs in the child: leaves the terminal's session and executes the daemon.
 pub fn detached() -> ExitCode {
     let error = match rustix::process::setsid() {
         Ok(_) => systoled("syslog", &compat::paths()).current_dir("/").exec(),
         Err(error) => error.into(),
     };
-    eprintln!("heartbeat: cannot become the daemon: {error}");
+    eprintln!("heartbeat: cannot start the daemon: {error}");
     ExitCode::from(1)
 }
 
-/// The child, and what it says on standard error: a file, because a pipe would break when we end.
+/// Spawns the child with its standard error in a memory file, because a pipe would break when this process exits.
 fn background() -> std::io::Result<(Child, File)> {
     let said = File::from(rustix::fs::memfd_create("heartbeat-start", rustix::fs::MemfdFlags::CLOEXEC)?);
     let mut command = Command::new("/proc/self/exe");
@@ -99,7 +100,7 @@ fn background() -> std::io::Result<(Child, File)> {
     Ok((command.spawn()?, said))
 }
 
-/// Waits until it has looked at its resources, or has ended.
+/// Waits until the daemon has inspected its resources, or has exited.
 fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<ExitCode> {
     let until = Instant::now() + WITHIN;
     loop {
@@ -124,7 +125,7 @@ fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<Exi
     }
 }
 
-/// The manager waits for the result and says what went wrong.
+/// Delegates the action to the service manager, which waits for the result and reports errors.
 pub fn through(manager: Manager, verb: &str) -> ExitCode {
     let words @ [program, arguments @ ..] = manager.command(verb);
     match Command::new(program).args(arguments).status() {

@@ -1,5 +1,4 @@
-//! Ending the daemon and waiting for its end, also when nobody collects it (a container without an init).
-//! Not here: what it releases on its way.
+//! Stops the daemon and waits for it to exit, even if nothing reaps it (as in a container without an init process).
 
 use super::start;
 use crate::machine::manager::Manager;
@@ -15,6 +14,7 @@ use systole_sys::wait::{PollFd, PollFlags, poll};
 /// Each service may take a minute or more to stop, and they stop one after the other.
 const WITHIN: Duration = Duration::from_secs(600);
 
+/// Runs `heartbeat -k`.
 pub fn run(paths: &Paths) -> ExitCode {
     let Some(pid) = running::pid(&paths.run_dir) else {
         println!("INFO: Heartbeat already stopped.");
@@ -25,8 +25,8 @@ pub fn run(paths: &Paths) -> ExitCode {
     }
     if running::stands_still(pid) {
         eprintln!(
-            "heartbeat: process {pid} is suspended (SIGSTOP) and hears no signal but: kill -CONT {pid}. The peer has \
-             taken over or will; after CONT this node releases what it holds. Then try again"
+            "heartbeat: process {pid} is suspended (SIGSTOP) and cannot be stopped. Run `kill -CONT {pid}` and \
+             try again. If the peer has taken over, this node releases its groups when it resumes"
         );
         return ExitCode::from(1);
     }
@@ -34,9 +34,7 @@ pub fn run(paths: &Paths) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
             let seconds = WITHIN.as_secs();
-            eprintln!(
-                "heartbeat: process {pid} was told to stop and still runs after {seconds} s; its log says what it waits for"
-            );
+            eprintln!("heartbeat: process {pid} is still running {seconds} s after SIGTERM; check its log");
             ExitCode::from(1)
         }
         Err(error) => {
@@ -46,10 +44,10 @@ pub fn run(paths: &Paths) -> ExitCode {
     }
 }
 
-/// True when it has ended. Its descriptor tells, which a process that nobody collects does not keep silent.
+/// Sends SIGTERM and returns true if the process exits in time. A pidfd also reports the exit of an unreaped process.
 fn end(paths: &Paths, pid: u32) -> std::io::Result<bool> {
     let process: OwnedFd = pidfd(pid)?;
-    // The number may have passed to another process before the descriptor was opened.
+    // The pid may have been reused before the pidfd was opened.
     if running::pid(&paths.run_dir) != Some(pid) {
         return Ok(true);
     }

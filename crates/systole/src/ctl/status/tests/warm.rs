@@ -7,7 +7,7 @@ fn where_a_service_is_warm_is_on_the_page_and_so_is_a_failed_stop_of_another_nod
     let mut picture = status();
     picture.groups[0].warm = Some(cold());
     let text = page(&picture, 12, &[], None, false);
-    assert!(text.contains("\n    warm on every node: alpha: serves, beta: cannot take it\n"), "{text}");
+    assert!(text.contains("\n    warm services: alpha: active, beta: not ready\n"), "{text}");
     let beta = NodeName::new("beta").unwrap();
     picture.groups[0].owners = vec![beta.clone()];
     (picture.groups[0].blocked_on, picture.groups[0].here) = (vec![beta], ClaimState::Idle);

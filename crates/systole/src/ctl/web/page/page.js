@@ -1,15 +1,15 @@
 "use strict";
-// Asks for view.json and draws it. The server words everything; its words go in as text, never as markup.
-// Each request finds its own way, so under a service address the page follows a takeover, and no proxy holds it back.
+// Polls view.json and renders it. Text from the server is always inserted as text, never as markup.
+// Polling, unlike a stream, follows a service address through a failover and is not buffered by proxies.
 
 const PAUSE = 1000;
 const PAUSE_HIDDEN = 5000;
 const TIMEOUT = 4000;
-// Two answers are missing by then.
+// The view counts as stale after two missed responses.
 const STALE = 3000;
 const SIGNS = { fine: "✓", degraded: "!", down: "✕", unknown: "?" };
-// Only some commands take an argument. A name may be quoted or hold colons, and a sentence may end in one.
-const COMMAND = /\b((?:systemctl [a-z]+(?: --now)?|systole (?:cleanup|maintenance|why|witness)) (?:'[^']*'|"[^"]*"|[^\s,;()]*[^\s,;:().])|systole [a-z]+(?: rotate)?(?: --[a-z-]+)*)/;
+// Matches shell commands, to highlight them. An argument may be quoted or contain colons, but excludes trailing punctuation.
+const COMMAND = /\b((?:systemctl [a-z]+(?: --now)?|systole (?:cleanup|maintenance|why|witness)) (?:'[^']*'|"[^"]*"|[^\s,;()`]*[^\s,;:().`])|systole [a-z]+(?: rotate)?(?: --[a-z-]+)*)/;
 
 const at = (id) => document.getElementById(id);
 let last = null;
@@ -31,7 +31,7 @@ function toned(tone, element) {
   return element;
 }
 
-// Changes only what differs: a selection, an open list and the place of a screen reader all survive.
+// Updates only the nodes that differ, to preserve the selection, open lists and a screen reader's position.
 function patch(parent, ...children) {
   const same = (old, fresh) => ["nodeName", "className", "href"].every((key) => old[key] === fresh[key]);
   const wanted = [...make("div", ...children).childNodes];
@@ -49,11 +49,11 @@ function patch(parent, ...children) {
   while (parent.childNodes.length > wanted.length) parent.lastChild.remove();
 }
 
-// One tap selects a command.
+// Wraps commands in <code>, so that one tap selects them.
 const sentence = (text) => text.split(COMMAND).map((part, index) => (index % 2 ? make("code", part) : part));
 const link = (href, text) => Object.assign(make("a", text), { href });
 
-// The first rows, and the others behind one tap.
+// Shows the first rows and collapses the rest.
 function list(rows, first, more = (count) => `${count} more`) {
   const rest = rows.length > first + 1 ? rows.splice(first) : [];
   const folded = rest.length && make("details", make("summary", more(rest.length)), make("ul", ...rest));
@@ -68,18 +68,18 @@ const standing = (kind, tag, one) =>
   toned(one.tone, make(kind, make("b", one.name), make(`${tag} state`, one.state), make("p quiet", one.note)));
 const happened = (one) => make("li event", make("span quiet", make("p", one.time), make("p", one.node)), make("p", one.text));
 
-// A pair has its links between the two, and its witness below. Among more nodes, the links to one stand in its box.
+// Draws a pair with its links in between and its witness below. With more nodes, each box lists its own links.
 function nodes(all) {
   const box = (one) => standing("div node card", "p", one);
   const links = (one) => one.links.length && make("ul links", ...one.links.map((it) => toned(it.tone, make("li", it.text))));
   const linked = (one) => make("div card", standing("div node", "p", one), links(one));
   const [first, second, ...more] = all;
-  if (!second || more.some((one) => !one.state.startsWith("witness"))) return first && make("div nodes", ...all.map(linked));
+  if (!second || more.some((one) => !one.witness)) return first && make("div nodes", ...all.map(linked));
   const pair = make("div nodes pair", box(first), links(first) || links(second) || make("div"), box(second));
   return make("div nodes", pair, ...more.map((one) => standing("div node card group", "span", one)));
 }
 
-// Word and headline are read out when they change. Times stand outside of them.
+// Screen readers announce changes of the verdict and headline, so times are kept in other elements.
 function verdict({ tone, word, headline, why, since }, ...source) {
   toned(tone, at("verdict"));
   patch(at("word"), word);
@@ -115,10 +115,10 @@ function show(view) {
 
 function stale() {
   document.body.classList.add("stale");
-  const since = last && `Below is how it stood at ${last.time}. This page keeps asking.`;
-  if (!refused) return verdict({ tone: "unknown", word: "Not known", headline: `No answer from ${location.hostname}`, since });
-  const cure = "Both nodes need the same file webtoken.";
-  verdict({ tone: "unknown", word: "Not known", headline: "The token is refused", since: cure }, link("./", "Enter it"));
+  const since = last && `Showing the last known status, from ${last.time}. Retrying.`;
+  if (!refused) return verdict({ tone: "unknown", word: "Unknown", headline: `No answer from ${location.hostname}`, since });
+  const cure = "Both nodes need the same webtoken file.";
+  verdict({ tone: "unknown", word: "Unknown", headline: "The access token was rejected", since: cure }, link("./", "Enter the token"));
 }
 
 async function follow() {
@@ -127,7 +127,7 @@ async function follow() {
     const pause = document.hidden ? PAUSE_HIDDEN : PAUSE;
     const abort = new AbortController();
     setTimeout(() => abort.abort(), TIMEOUT);
-    // Counted from the question, as a browser lets a hidden page ask only once a minute.
+    // Measured from the request, because browsers let a hidden page poll only once a minute.
     overdue ??= setTimeout(stale, STALE - PAUSE);
     try {
       refused = false;
@@ -144,7 +144,7 @@ async function follow() {
   }
 }
 
-// A phone that comes out of a pocket must not show last night as the present.
+// A page that was suspended, as on a locked phone, must not present an old status as current.
 document.addEventListener("visibilitychange", () => {
   if (Date.now() - answered > PAUSE_HIDDEN + STALE) stale();
   wake();

@@ -1,4 +1,4 @@
-//! The alert rules of the package, judged by the real promtool on the metrics that nodes give while things happen to them.
+//! Tests the packaged alert rules with promtool, on the metrics of simulated failures.
 
 use super::{samples, seen};
 use serde_json::{Value, json};
@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use systole_core::status::Period;
 use systole_core::{ClaimState, NodeName};
 
-/// Seconds, as all times here.
+/// All times in this file are in seconds.
 const END: u64 = 480;
 const STEP: u64 = 5;
 
-/// What happens to one pair. All pairs have the same service address.
+/// The timeline of one pair. All pairs have the same service address.
 #[derive(Clone, Copy)]
 struct Story {
-    /// The first node serves until then, and the second one from then on.
+    /// The first node is active before `until`, and the second one starting at `from`.
     until: u64,
     from: u64,
     /// When each node stops answering Prometheus.
@@ -64,8 +64,8 @@ fn series(story: Story, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
     all.into_iter().map(|(name, values)| json!({ "series": name, "values": values.join(" ") })).collect()
 }
 
-/// Plays the stories at all moments of all intervals, beside a healthy pair. `alerts` alone fire, that often for each pair,
-/// that long after the last beginning.
+/// Builds a test that runs each timeline at every scrape interval and phase, next to a healthy pair. Only `alerts` may
+/// fire; each has its name, its count per pair, and its delay after the latest fault.
 fn test(name: &str, stories: &[fn(u64) -> Story], alerts: &[(&str, usize, u64)]) -> Value {
     let (mut input, mut pairs) = (series(Story { until: END, from: END, silent: [END; 2] }, 0, 15, 5), 0);
     for interval in [15, 30, 60] {

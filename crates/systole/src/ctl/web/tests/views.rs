@@ -1,9 +1,9 @@
-//! The first line of the page in each state of the groups, and its safeguards.
+//! Tests the headline and the safeguards of the status page.
 
 use super::{samples, seen};
 use crate::ctl::web::view::{self, Tone};
 use systole_core::Status;
-use systole_core::readiness::{Check, SwitchTest};
+use systole_core::readiness::{Check, FencePoll, SwitchTest};
 use systole_core::status::GroupStatus;
 
 #[test]
@@ -13,7 +13,7 @@ fn the_headline_names_what_stands_worst_among_fifty_groups() {
         (|_| {}, Tone::Fine, "50 groups run on alpha", "g0"),
         (|s| s.groups.truncate(1), Tone::Fine, "g0 runs on alpha", "g0"),
         (|s| s.groups[49].owners.clear(), Tone::Down, "g49 is down", "g49"),
-        // A try is no service.
+        // A group that is still starting counts as down.
         (|s| s.groups[7].starting.push(s.node.clone()), Tone::Down, "g7 is down", "g7"),
         (
             |s| s.groups[40..].iter_mut().for_each(|one| one.owners.clear()),
@@ -21,7 +21,7 @@ fn the_headline_names_what_stands_worst_among_fifty_groups() {
             "10 of 50 groups are down",
             "g40",
         ),
-        (|s| s.groups[9].owners.push(s.nodes[1].name.clone()), Tone::Down, "g9 is on two machines", "g9"),
+        (|s| s.groups[9].owners.push(s.nodes[1].name.clone()), Tone::Down, "g9 is active on two nodes", "g9"),
     ];
     for (change, tone, headline, first) in cases {
         let mut status = samples::status();
@@ -37,11 +37,16 @@ fn the_headline_names_what_stands_worst_among_fifty_groups() {
 fn the_page_and_status_show_each_safeguard_with_its_result_and_age() {
     let mut status = samples::status();
     let test = SwitchTest::Failed("beta stayed on".into());
-    status.safeguards.push(Check::of_fence("the fence of beta".into(), &status.nodes[1].name, &test, Ok(Some(12_000))));
+    status.safeguards.push(Check::of_fence(
+        "the fence of beta".into(),
+        &status.nodes[1].name,
+        &test,
+        FencePoll::Answered { age_ms: 12_000 },
+    ));
     let seen = seen(status);
     let row = &serde_json::json!(view::of(&seen, &Default::default()))["safeguards"][0];
     assert_eq!([&row["name"], &row["state"], &row["tone"]], ["the fence of beta", "failed", "degraded"]);
-    assert!(row["note"].to_string().contains("last answer 12 s ago; it failed its last test"), "{row}");
+    assert!(row["note"].to_string().contains("last answer 12 s ago; the device failed its last test"), "{row}");
     let text = crate::ctl::status::for_people(&seen, false);
     assert!(text.contains("Safeguards\n  the fence of beta  failed  last answer 12 s ago\n"), "{text}");
 }

@@ -1,0 +1,100 @@
+//! The default output of `systole status`: at most ten lines for a healthy cluster. See page.rs for `--verbose`.
+
+use super::groups::groups;
+use super::page::{self, Style};
+use super::seen::Seen;
+use super::table::{BOLD, GREEN, YELLOW, paint};
+use crate::protocol::ProtectionLevel;
+use crate::text::clean;
+use crate::verdict::failover::{FailoverReadiness, readiness};
+use crate::verdict::{joined, since, voices, worst};
+use std::collections::BTreeMap;
+use systole_core::status::{GroupStatus, NodeStatus};
+use systole_core::{ClaimState, NodeState};
+use systole_sys::wait::wall_ms;
+
+/// With more groups than this, all groups of a node share one line.
+const MAX_GROUP_LINES: usize = 4;
+
+/// Renders the summary, without the protection level.
+pub fn summary(seen: &Seen, colour: bool) -> String {
+    let status = &*seen.status;
+    let troubles = seen.troubles();
+    let failover = readiness(status, seen.age_ms, &seen.found);
+    let now_ms = wall_ms().saturating_sub(seen.age_ms);
+    let line = |label: &str, text: &str, tone: &str| {
+        format!("{}{}\n", paint(&format!("{label:<11}"), BOLD, colour), paint(&clean(text, 20_000), tone, colour))
+    };
+
+    let mut out = page::verdict_line(status, &troubles, colour) + "\n";
+    page::warnings(&mut out, seen, &troubles, Style { colour, verbose: false });
+    for advice in status.nodes.iter().filter_map(page::deadtime_advice) {
+        out += &format!("  {} {advice}\n", paint("!", YELLOW, colour));
+    }
+    if worst(&troubles) > 0 || status.groups.iter().any(needs_detail) {
+        groups(&mut out, status, &seen.services, &seen.found.findings, now_ms, colour);
+        out.push('\n');
+    } else if status.groups.len() > MAX_GROUP_LINES {
+        out.push('\n');
+        out.extend(groups_by_node(seen).iter().map(|text| line("Groups:", text, "")));
+    } else {
+        out.push('\n');
+        out.extend(status.groups.iter().map(|one| line("Group:", &group(one, seen, now_ms), "")));
+    }
+    let nodes: Vec<String> = status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(node).collect();
+    out += &line("Nodes:", &nodes.join(", "), "");
+    out += &line("Quorum:", &voices::quorum(status), "");
+    let tone = if matches!(failover, FailoverReadiness::Ready { .. }) { GREEN } else { YELLOW };
+    out + &line("Failover:", &failover.to_string(), tone)
+}
+
+/// Returns the protection level in one line, or in full while a fault affects it.
+pub fn level(level: &ProtectionLevel) -> String {
+    match &level.detail {
+        Some(detail) if detail.now.is_none() => detail.headline(),
+        _ => level.text.clone(),
+    }
+}
+
+/// Returns true if the group has a condition that does not degrade the status but must not be hidden.
+fn needs_detail(group: &GroupStatus) -> bool {
+    let mut warm_peers = group.warm.iter().flat_map(|warm| &warm.others);
+    let has_cold_peer =
+        group.follows.is_none() && warm_peers.any(|(node, ready)| !ready && !group.owners.contains(node));
+    has_cold_peer || group.here == ClaimState::Stopping
+}
+
+fn group(group: &GroupStatus, seen: &Seen, now_ms: u64) -> String {
+    let mut text = format!("{} runs on {}", group.label(), joined(&group.owners));
+    text.extend(since(group, now_ms).map(|since| format!(" {since}")));
+    text.extend(services(group, seen).map(|services| format!("; services: {services}")));
+    if group.copy.as_ref().is_some_and(|replica| replica.complete) {
+        text += "; replica in sync";
+    }
+    text
+}
+
+fn groups_by_node(seen: &Seen) -> Vec<String> {
+    let mut by_node = BTreeMap::<String, Vec<String>>::new();
+    for group in &seen.status.groups {
+        let services = services(group, seen).map(|services| format!(" ({services})")).unwrap_or_default();
+        by_node.entry(joined(&group.owners)).or_default().push(format!("{}{services}", group.label()));
+    }
+    by_node.iter().map(|(node, groups)| format!("{} on {node}: {}", groups.len(), groups.join(", "))).collect()
+}
+
+fn services(group: &GroupStatus, seen: &Seen) -> Option<String> {
+    seen.services.get(&group.key).filter(|names| !names.is_empty()).map(|names| names.join(", "))
+}
+
+fn node(node: &NodeStatus) -> String {
+    let state = match node.state {
+        NodeState::Active | NodeState::Ping => "online",
+        NodeState::Init if !node.me => "never seen",
+        NodeState::Init | NodeState::Up => "starting",
+        NodeState::Dead if node.stopped => "shut down",
+        NodeState::Dead if node.seen_by.is_some() => "unreachable",
+        NodeState::Dead => "dead or unreachable",
+    };
+    format!("{}{} {state}", node.name, if node.me { " (this node)" } else { "" })
+}
