@@ -1,7 +1,6 @@
-//! What a Systole node adds to each beat: whom it hears, and its claim on every group.
-//! Not here: who acts on claims (group.rs), how they are spelled on the wire (systole-wire).
+//! The payload that Systole adds to each heartbeat: acknowledgements of its peers, and its claim on every group.
 //!
-//! Claims carry state, never events: a lost beat delays, it cannot confuse.
+//! Claims carry state, never events, so a lost heartbeat only causes a delay. See systole-wire for the encoding.
 
 use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::replication::ReplicaReport;
@@ -10,77 +9,76 @@ use crate::vote::Vote;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The version of the beat's meaning that this code speaks. A peer with a higher one is still understood
-/// as far as these fields go.
+/// The newest heartbeat version that this code supports. Of a newer version, the known fields are still read.
 pub const BEAT_VERSION: u16 = 7;
-/// The version of a beat with a challenge or a response. It is sent only to a peer that has announced that it understands it.
+/// The heartbeat version that adds witness challenges and responses. Sent only to peers that announce support for it.
 pub const BEAT_WITH_CHALLENGE: u16 = 7;
-/// The version of a beat that speaks of copies.
+/// The heartbeat version that adds the state of replicas.
 pub const BEAT_WITH_COPIES: u16 = 6;
-/// The version of a beat with a vote, and without copies.
+/// The heartbeat version that adds the quorum vote.
 pub const BEAT_WITH_VOTE: u16 = 5;
-/// The version of a beat that speaks of neighbours or of maintenance, and has no vote.
+/// The heartbeat version that adds neighbour reports and maintenance.
 pub const BEAT_WITH_OUTLOOK: u16 = 4;
-/// The version of a beat that speaks of a restart, and neither of anybody outside the cluster nor of maintenance.
+/// The heartbeat version that adds planned restarts.
 pub const BEAT_WITH_RESTART: u16 = 3;
-/// The version of a beat that speaks of ping nodes and of no restart.
+/// The heartbeat version that adds the count of reachable ping nodes.
 pub const BEAT_WITH_PINGS: u16 = 2;
-/// The version of a beat with neither, which is all that the earliest programs understand.
+/// The base heartbeat version, which every release understands.
 pub const BEAT_WITHOUT_PINGS: u16 = 1;
 
-/// Longest [`Pause::why`], in bytes: a serial line carries it in each beat.
+/// Maximum length of [`Pause::why`], in bytes. It must fit into every heartbeat on a serial link.
 pub const WHY_MAX: usize = 100;
-/// Most groups that a maintenance names.
+/// Maximum number of groups that one maintenance can name.
 pub const NAMED_MAX: usize = 32;
 
 /// The Systole part of a `status` message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Beat {
-    /// The lowest version that has words for all of it, at most [`BEAT_VERSION`] of the sender.
+    /// The lowest version that can express this heartbeat; at most the sender's [`BEAT_VERSION`].
     pub version: u16,
-    /// Digest of what must be equal on all nodes (nodes, groups, timing).
+    /// Digest of the settings that must be equal on all nodes (nodes, groups, timing).
     pub configuration: u32,
-    /// Longest time within the last minute in which the sender did not run, in milliseconds.
+    /// The sender's longest stall in the last minute, in milliseconds.
     pub stalled_ms: u32,
-    /// The sender releases everything and will be gone.
+    /// The sender is shutting down and releases all its groups.
     pub leaving: bool,
-    /// How many ping nodes answer the sender; not said without any, nor before each had the time to answer. Version 2.
+    /// Number of ping nodes that the sender reaches. `None` if it has none, or until each has had time to answer.
+    /// Version 2.
     #[serde(default)]
     pub pings: Option<u16>,
-    /// The sender's daemon ends in a moment and is back within this many milliseconds, while what runs there runs on
-    /// (node/restart.rs). Version 3.
+    /// Announces a planned restart: the sender's daemon will be back within this many milliseconds, and its services
+    /// keep running. Version 3.
     #[serde(default)]
     pub back_within_ms: Option<u32>,
-    /// For whom the sender waits beyond its dead time because of such a word. Version 3.
+    /// The restarting peers for which the sender waits longer than deadtime. Version 3.
     #[serde(default)]
     pub waits: Vec<Waits>,
-    /// The neighbours that the sender reaches outside the cluster, while the two nodes miss each other on a
-    /// network. Version 4.
+    /// The neighbours that the sender reaches, reported while heartbeats fail on a service network. Version 4.
     #[serde(default)]
     pub outlook: Option<Outlook>,
-    /// Which groups are left alone for maintenance, and for how long. Version 4.
+    /// The groups under maintenance, and the time left. Version 4.
     #[serde(default)]
     pub maintenance: Option<Pause>,
-    /// Where there is a third voice. Version 5.
+    /// The sender's vote, if the cluster has a witness or a third node. Version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote: Option<Vote>,
-    /// One for each group with a copy. Version 6.
+    /// The replication state of each group that has a replica. Version 6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<CopyWord>,
-    /// One for each replica whose script reports facts. They travel in a field of their own, which earlier versions ignore.
+    /// The reports of the replica scripts. They travel in a separate field, which older versions ignore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaReport>,
-    /// Every other node that the sender hears now.
+    /// An acknowledgement for each peer whose heartbeats the sender receives.
     pub hears: Vec<Hears>,
     /// One claim per group of the sender's haresources.
     pub claims: Vec<Claim>,
 }
 
-/// Among more claims than this a group is looked up by halves, as it is for every group at every input.
+/// Above this many claims, use binary search: every group is looked up on every input.
 const MANY: usize = 16;
 
 impl Beat {
-    /// With its claims in an order in which they are found.
+    /// Sorts a long list of claims by group, so that `claim` can use binary search.
     pub(crate) fn sorted(mut self: Arc<Beat>) -> Arc<Beat> {
         if self.claims.len() > MANY && !self.claims.is_sorted_by_key(|claim| claim.group) {
             Arc::make_mut(&mut self).claims.sort_by_key(|claim| claim.group);
@@ -97,15 +95,17 @@ impl Beat {
         self.claims.iter().find(|claim| claim.group == group)
     }
 
-    /// The groups with which the sender's life ended otherwise than in good order, if this was its last beat: it held
-    /// them, or says in its last words that it did (node/last_words.rs). A node that leaves in good order is unable, and not failed.
+    /// Returns the groups that the sender crashed with, assuming that this was its last heartbeat.
+    ///
+    /// These are the groups that it ran, or that its crash notice marks as `Failed`. A clean shutdown marks them as
+    /// `Unable`.
     pub(crate) fn ended_with(&self) -> impl Iterator<Item = GroupId> + '_ {
         let died = |c: &Claim| self.leaving && c.state == ClaimState::Idle && c.fitness == Fitness::Failed;
         self.claims.iter().filter(move |c| c.state.runs() || died(c)).map(|c| c.group)
     }
 }
 
-/// "I hear that node": the newest life and message of it that reached the sender.
+/// An acknowledgement: the newest generation and sequence number that the sender has received from `node`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Hears {
     pub node: NodeName,
@@ -113,83 +113,85 @@ pub struct Hears {
     pub sequence: Sequence,
 }
 
-/// The outside hosts that answer the sender where it is not known whom the world still sees.
+/// The results of the sender's neighbour probes, used to find out which node clients can still reach.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Outlook {
-    /// The sender itself misses the other node there; else it looks because it was told to.
+    /// True if the sender itself misses the peer's heartbeats on that network; false if it probes because the peer
+    /// does.
     pub misses: bool,
     pub seen: Vec<Seen>,
 }
 
-/// A machine outside the cluster that has answered the sender lately.
+/// A host outside the cluster that has answered the sender's probes recently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Seen {
-    /// Digest of its address.
+    /// Digest of the host's IP address.
     pub id: u32,
-    /// It answers now.
+    /// Whether the host still answers.
     pub answers: bool,
 }
 
-/// "I wait for that node": this long from its last beat, whatever the dead time.
+/// Confirms a planned restart: the sender waits `for_ms` from the last heartbeat of `node`, regardless of deadtime.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Waits {
     pub node: NodeName,
     pub for_ms: u32,
 }
 
-/// "Nothing of these groups is touched for this long": the one record of the whole cluster, repeated by every node that goes by
-/// it. Of two records the one with the higher number counts, so switching it on, prolonging and ending it are states.
+/// The cluster-wide maintenance record, which every node that follows it repeats in its heartbeats.
+///
+/// The record with the higher number wins. Starting, extending and ending maintenance each create a new record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Pause {
     pub number: u64,
-    /// From now on, so that no clocks are compared; nothing once it was ended.
+    /// The time left, or 0 once maintenance has ended. It is relative, so that the nodes' clocks are never compared.
     pub left_ms: u32,
-    /// For this long, a node that missed this record may follow the one before.
+    /// The time during which a node that missed this record may still follow the previous one.
     pub echo_ms: u32,
-    /// At most [`NAMED_MAX`]; none named: all.
+    /// The groups under maintenance, at most [`NAMED_MAX`]. Empty means all groups.
     pub groups: Vec<GroupId>,
-    /// For people; one line of at most [`WHY_MAX`] bytes.
+    /// The operator's reason: one line of at most [`WHY_MAX`] bytes.
     pub why: String,
 }
 
-/// One node's standing towards one group.
+/// The state of one group on one node, as announced in its heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Claim {
     pub group: GroupId,
     pub state: ClaimState,
-    /// Grows by one with each acquisition anywhere in the cluster; of two holders the lower one loses.
+    /// Increases each time a node takes the group. If two nodes run the group, the one with the lower epoch stops it.
     pub epoch: u64,
-    /// May the group run here now?
+    /// Whether the sender can run the group.
     pub fitness: Fitness,
-    /// With `Idle`: released in favour of that node. With `Want`: asked of that node.
+    /// With `Idle`, the node that the group was released to. With `Want`, the node that is asked to release it.
     pub to: Option<NodeName>,
 }
 
-/// How far a node's hold on a group goes.
+/// The state of a group on the node that sends the claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClaimState {
-    /// Nothing of it runs here; said only when verified.
+    /// The group is verified to be stopped.
     Idle,
-    /// Nothing runs here, and the sender would take it as soon as every other node agrees.
+    /// The group is stopped, and the sender will start it as soon as every other node agrees.
     Want,
-    /// Being started.
+    /// The group is being started.
     Starting,
-    /// Started.
+    /// The group is running.
     Running,
-    /// Being stopped, or not yet known whether something is left.
+    /// The group is being stopped, or has not yet been verified to be stopped.
     Stopping,
-    /// A stop failed: something may still run here. Nobody may take it.
+    /// A stop failed, so resources may still be running. No node may take the group.
     Blocked,
 }
 
 impl ClaimState {
-    /// Does anything of the group run on the sender, or may it?
+    /// Returns whether any resource of the group may be running on the sender.
     pub fn is_held(self) -> bool {
         !matches!(self, ClaimState::Idle | ClaimState::Want)
     }
 
-    /// Does it run on the sender, or will it in a moment?
+    /// Returns whether the group is starting or running on the sender.
     pub fn runs(self) -> bool {
         matches!(self, ClaimState::Starting | ClaimState::Running)
     }
@@ -199,12 +201,13 @@ impl ClaimState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fitness {
-    /// It may.
+    /// The node can run the group.
     Fit,
-    /// An interface of the group's addresses has no carrier here.
+    /// The interface of a service address has no carrier.
     NoCarrier,
-    /// It failed here; stays so for the window of the retries or longer, until `cleanup`, or until no other node can run it.
+    /// The group failed on the node. This lasts for at least the retry window, unless an operator runs `cleanup` or no
+    /// other node can run the group.
     Failed,
-    /// The node is leaving, or its hands do not answer.
+    /// The node is not ready, for example because it is shutting down or its hands process is down.
     Unable,
 }

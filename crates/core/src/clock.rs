@@ -1,6 +1,7 @@
-//! The moment of the input at hand, and the next one at which something is due by itself. A rule that asks whether a moment has come
-//! sets the alarm for it by that, so that nobody can wait without being woken.
-//! Not here: any clock of a machine; moments come with the inputs.
+//! The time of the current input, and the next wake-up time.
+//!
+//! Checking a deadline with `due` also schedules a wake-up for it, so no rule can wait without being woken. The core
+//! never reads a system clock: the time arrives with each input.
 
 use crate::node::Stalls;
 use crate::time::Moment;
@@ -10,9 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Clock {
     pub(crate) now: Moment,
-    /// Rules only read, and ask all the same. (Atomic, as the simulator shares worlds between its threads.)
+    /// The next wake-up time. Rules set it through `&self`; it is atomic because the simulator shares clusters between
+    /// threads.
     alarm: AtomicU64,
-    /// When this node did not run, and so could not see what its clock shows.
+    /// The periods in which this process did not run.
     pub(crate) stalls: Stalls,
 }
 
@@ -21,12 +23,12 @@ impl Clock {
         Clock { now, alarm: AtomicU64::new(u64::MAX), stalls: Stalls::default() }
     }
 
-    /// Everything that waits is about to ask anew.
+    /// Clears the wake-up time. Every rule that still waits sets it again when it is next evaluated.
     pub(crate) fn clear_alarm(&mut self) {
         *self.alarm.get_mut() = u64::MAX;
     }
 
-    /// Has that moment come? If not, this node is woken when it has.
+    /// Returns whether the deadline `at` has passed. If not, schedules a wake-up for it.
     pub(crate) fn due(&self, at: Moment) -> bool {
         let due = at <= self.now;
         if !due && at < self.alarm() {
@@ -35,7 +37,7 @@ impl Clock {
         due
     }
 
-    /// Somebody has to look again at once.
+    /// Schedules an immediate wake-up.
     pub(crate) fn ring(&self) {
         self.alarm.store(self.now.0, Relaxed);
     }

@@ -1,5 +1,6 @@
-//! The face of the core: one input in, outputs out until `SleepUntil`.
-//! Here is the order in which things are settled; the rules themselves lie in the rooms of what they change.
+//! The entry point of the core: pass in one input, then poll the outputs until `SleepUntil`.
+//!
+//! This file fixes the order in which the rules run. Each rule lives in the module of the state that it changes.
 
 use crate::clock::Clock;
 use crate::copies::{Replica, Shelf};
@@ -23,8 +24,9 @@ use crate::vote::Seat;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// One node's view of its cluster, and all it decides. A copy is another world in which the same has happened so far:
-/// the simulator branches there.
+/// One node's view of the cluster, and the state machine that makes its decisions.
+///
+/// A clone is fully independent, which lets the simulator branch a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Cluster {
     pub(crate) settings: Settings,
@@ -35,7 +37,7 @@ pub struct Cluster {
     pub(crate) pings: Pings,
     pub(crate) peers: Table<NodeName, Peer>,
     pub(crate) groups: Vec<Group>,
-    /// What is agreed with a Heartbeat peer.
+    /// The state of the resource protocol with a legacy Heartbeat peer.
     pub(crate) old: Option<Old>,
     pub(crate) asks: Asks,
     #[serde(default)]
@@ -48,7 +50,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A node that has just started: nothing heard, nothing looked at.
+    /// Creates the state of a node that has just started: no heartbeat received, no resource inspected.
     pub fn new(settings: Settings, identity: Identity, now: Moment) -> Self {
         let others = settings.nodes.iter().filter(|n| **n != settings.me);
         let peers = others.map(|n| (n.clone(), Peer::new(n.clone(), &settings.links, &identity, now))).collect();
@@ -77,8 +79,9 @@ impl Cluster {
         }
     }
 
-    /// Takes one input. Drain [`Cluster::poll`] before the next one.
-    /// Moments must not go backwards; one that does counts as the last one seen.
+    /// Processes one input. Drain [`Cluster::poll`] before the next one.
+    ///
+    /// If `now` is earlier than the time of the previous input, that time is used instead.
     pub fn handle(&mut self, now: Moment, input: Input) {
         self.clock.now = self.clock.now.max(now);
         if self.life.has_ended() {
@@ -132,7 +135,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// After every input: verdicts, groups, questions, farewell, beat, in this order, until nothing changes.
+    /// Runs all rules after an input: failure detection, groups, probes, commands, shutdown, and finally the heartbeat.
     fn settle(&mut self) {
         self.media.watch(self.clock.now);
         self.detect();
@@ -146,7 +149,7 @@ impl Cluster {
         self.settle_old();
         self.settle_groups();
         if self.old_peer().is_some() {
-            // What has been released or acquired by now may be the next word, and that word may move groups.
+            // A start or stop may advance the legacy protocol, which in turn may move groups.
             self.settle_old();
             self.settle_groups();
         }
@@ -155,7 +158,8 @@ impl Cluster {
         self.look_outside();
         self.ask_the_wire();
         if self.settle_asks() {
-            // What was refused to the operator is not asked of anybody in the next beat either.
+            // A failed command withdraws its order. Update the claims, so that the next heartbeat does not request the
+            // move.
             self.settle_groups();
         }
         self.settle_copies();
@@ -172,7 +176,7 @@ impl Cluster {
         self.speak();
     }
 
-    /// The next thing to do; `SleepUntil` when there is nothing before that moment.
+    /// Returns the next output, or `SleepUntil` when there is nothing more to do.
     pub fn poll(&mut self) -> Output {
         self.outbox.next(self.clock.now).unwrap_or_else(|| Output::SleepUntil(self.clock.alarm()))
     }
@@ -185,33 +189,34 @@ impl Cluster {
         self.settings.timing.deadtime()
     }
 
-    /// Longer than this no living node is silent, unless beats were lost.
+    /// The longest gap between two heartbeats of a healthy node, if none is lost.
     pub(crate) fn patience(&self) -> Duration {
         self.keepalive().saturating_mul(3) / 2
     }
 
-    /// Has the peer heard our message with that number, or a later one of this life?
+    /// Returns whether the peer has acknowledged our message `number`, or a later one of this incarnation.
     pub(crate) fn has_reached(&self, peer: &Peer, number: Sequence) -> bool {
         peer.life.has_heard(&self.settings.me, self.life.identity.generation, number)
     }
 
-    /// Generation in force; grows when a peer knew a newer life of ours.
+    /// Returns this node's generation. It is raised if a peer has seen a higher one.
     pub fn generation(&self) -> Generation {
         self.life.identity.generation
     }
 
-    /// Number of the newest beat said. An older one in [`Output::Say`] is said again for a peer that lost it, and must
-    /// not take the newest one's place in a queue.
+    /// Returns the sequence number of the newest heartbeat sent.
+    ///
+    /// An older heartbeat in [`Output::Say`] is a retransmission, and must not replace the newest one in a send queue.
     pub fn newest_beat(&self) -> Sequence {
         self.voice.newest_beat
     }
 
-    /// To the other nodes this one is gone.
+    /// Returns whether this node has announced its shutdown, or has already finished.
     pub fn has_said_goodbye(&self) -> bool {
         matches!(self.life.course, Course::Farewell { .. } | Course::Ended)
     }
 
-    /// Every other node is a Systole; none of them misses a message that it did not get.
+    /// Returns whether all peers run Systole. If so, none of them will request a retransmission.
     pub fn all_speak_claims(&self) -> bool {
         self.peers.values().all(|p| p.life.dialect == Dialect::Claims)
     }

@@ -1,5 +1,4 @@
-//! The commands that a reason or a refusal can recommend. A rule names one by value; only this file spells it.
-//! Not here: the reasons. Recordings hold their sentences, so a new wording needs a row in systole-recording (former.rs).
+//! The commands that messages can recommend. Messages refer to them by value, so each is spelled only here.
 
 use std::fmt;
 

@@ -1,41 +1,40 @@
-//! What led to the last start or stop of a group here, moment by moment: the facts of its record.
-//! Not here: the decision itself (placement.rs, safety.rs), what hands did then, and how it is told (systole).
+//! The timeline of the last start or stop of a group on this node, shown by `systole why`.
 
 use crate::names::NodeName;
 use crate::status::Verdict;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
-/// The facts of one decision, by the clock that the core is given.
+/// The events that led to one start or stop, timed by the node's monotonic clock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decision {
-    /// When it was made. The others hear of it, and hands gets the job, in the same turn.
+    /// The time of the decision. The heartbeat and the job for the hands process go out at the same time.
     pub at: Moment,
-    /// When an operator asked for it on this node.
+    /// The time at which an operator requested the move on this node.
     #[serde(default)]
     pub asked: Option<Moment>,
-    /// The node whose silence, release or goodbye allowed a start.
+    /// The peer whose failure, release or shutdown allowed the start.
     #[serde(default)]
     pub from: Option<NodeName>,
-    /// When that node was first heard to let it go.
+    /// The time at which that peer first reported that it was stopping the group.
     #[serde(default)]
     pub letting_go: Option<Moment>,
     #[serde(default)]
     pub silence: Option<Silent>,
-    /// When the wire was first asked who has the addresses, and when the answer came that counted.
+    /// The times of the first ARP probe for the service addresses, and of the deciding result.
     #[serde(default)]
     pub wire: Option<(Moment, Moment)>,
 }
 
-/// The silence of a node, up to the verdict on it.
+/// The timeline from a peer's last heartbeat until it was declared dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silent {
-    /// Nothing: never heard since this node started.
+    /// The time of the peer's last message, or `None` if none has arrived since this node started.
     pub last_heard: Option<Moment>,
-    /// The first question that it did not answer.
+    /// The time of the first liveness request that the peer did not answer.
     pub questioned: Option<Moment>,
     pub verdict: Moment,
-    /// Why that did not come before deadtime, or that it did; nothing where only an answer for an address held it up.
+    /// Whether the peer was declared dead before deadtime, and if not, why. `None` if only an ARP reply delayed it.
     pub limit: Option<Verdict>,
 }
 

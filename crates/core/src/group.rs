@@ -1,5 +1,6 @@
-//! One resource group on this node, and what is known of it.
-//! Not here: whether a step is wanted (placement.rs) or allowed (safety.rs).
+//! The state of one resource group on this node.
+//!
+//! See placement.rs for where a group should run, and safety.rs for whether it may be started.
 
 mod addresses;
 mod carrier;
@@ -48,26 +49,26 @@ use std::collections::BTreeSet;
 pub(crate) struct Group {
     pub(crate) settings: GroupSettings,
     pub(crate) state: State,
-    /// What an operator asked for, and is not done yet.
+    /// The move that an operator has requested and that is not complete yet.
     pub(crate) order: Option<Order>,
     pub(crate) epochs: Epochs,
-    /// All its failures here.
+    /// The group's failure history on this node.
     pub(crate) failures: Failures,
-    /// Its warm services here.
+    /// The state of the group's warm services on this node.
     pub(crate) warm: Warm,
-    /// Whether this node leads, where it follows a leader.
+    /// The result of the leader check, if the group follows a leader.
     #[serde(default)]
     pub(crate) following: Following,
-    /// Where its data have a copy on each node.
+    /// The replication state, if the group's data is replicated between the nodes.
     #[serde(default)]
     pub(crate) copy: Option<Replica>,
     pub(crate) others: Others,
-    /// Why one of its addresses belongs to no interface here now.
+    /// The reason why a service address matches no interface of this node.
     pub(crate) lacks: Option<String>,
     pub(crate) job: Option<(JobId, JobKind)>,
-    /// What the wire says of its addresses.
+    /// The ARP probes for the service addresses.
     pub(crate) wire: Probes,
-    /// Whether another node reaches more ping nodes.
+    /// Tracks whether a peer reaches more ping nodes than this node.
     pub(crate) reach: Reach,
     pub(crate) account: Account,
 }
@@ -78,61 +79,63 @@ pub(crate) enum Order {
     To(NodeName),
 }
 
-/// Numbers that grow with every start of the group anywhere.
+/// The epochs that this node knows for a group. The epoch increases each time a node takes the group.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Epochs {
-    /// Ours while we hold it; otherwise the highest one known.
+    /// This node's epoch while it runs the group; otherwise the highest one known.
     pub(crate) known: u64,
-    /// Ours when we held it last; 0 if we never did.
+    /// The epoch in which this node last ran the group, or 0 if it never did.
     pub(crate) held: u64,
-    /// The highest that another node ever said.
+    /// The highest epoch that any peer has announced.
     pub(crate) heard: u64,
-    /// In which we had it last, or began to start it. Others may have had it since: up to here no release is a ground.
+    /// The epoch in which this node last gave the group up. A peer's release with this or a lower epoch is stale, and
+    /// does not allow a start.
     pub(crate) given: Option<u64>,
-    /// The epoch in which this node had to stop it because it was cut off. If nobody has started it since, it returns here.
+    /// The epoch in which this node stopped the group because it was cut off. The group returns here if no peer has
+    /// started it since.
     #[serde(default)]
     pub(crate) interrupted: Option<u64>,
 }
 
-/// What is known of the other nodes with it.
+/// What this node has observed about the group on its peers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Others {
-    /// Nodes that crashed with it.
+    /// The peers that crashed while running the group.
     pub(crate) crashes: Crashes,
-    /// Nodes that knew of it when we began our life and did not: they were there before us.
+    /// The peers that already knew the group's epoch when this daemon started, and so have been up for longer.
     pub(crate) elders: BTreeSet<NodeName>,
-    /// Since when its home has been alive and fit.
+    /// The time since which the home node has been alive and able to run the group.
     pub(crate) home_fit_since: Option<Moment>,
-    /// A failback was still to come when this node last stopped it.
+    /// A failback was still pending when this node last stopped the group.
     #[serde(default)]
     pub(crate) owed_home: bool,
-    /// The peer that was last heard to run it, and in which epoch.
+    /// The last peer that reported running the group, and its epoch.
     #[serde(default)]
     pub(crate) last_active: Option<(NodeName, u64)>,
-    /// Since when its holder has been heard to let it go.
+    /// The time at which the active peer first reported that it was stopping the group.
     pub(crate) letting_go: Option<Moment>,
-    /// Until then a silent one may have its addresses because of a maintenance, whatever became of its daemon.
+    /// Until this time, maintenance may keep the service addresses up on an unreachable peer, even without its daemon.
     #[serde(default)]
     pub(crate) stays: Moment,
 }
 
-/// What is told of it.
+/// The explanation of a group's state, for the log, `status` and `why`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Account {
-    /// Since when it stands as it does, and why.
+    /// The time of the last state change. `why` gives its reason.
     pub(crate) since: Moment,
     pub(crate) why: String,
-    /// Why it was refused last.
+    /// The current reason why this node does not start the group.
     pub(crate) refusal: Option<String>,
     #[serde(default)]
     pub(crate) told: Told<String>,
-    /// What led to its last start or stop here.
+    /// The timeline of the last start or stop on this node.
     pub(crate) decision: Decision,
 }
 
 impl Group {
     pub(crate) fn new(settings: GroupSettings, copy: Option<Replica>, now: Moment) -> Self {
-        let why = "not yet looked what runs here".to_owned();
+        let why = "not yet checked which of its resources run on this node".to_owned();
         Group {
             settings,
             state: State::Unlooked,
@@ -151,18 +154,18 @@ impl Group {
         }
     }
 
-    /// How far this node's hold on it goes.
+    /// Returns the group's state on this node, as announced in heartbeats.
     pub(crate) fn here(&self) -> ClaimState {
         self.state.claim()
     }
 
-    /// In which epoch another node has, or had, it; the highest one counts, in whatever order they come.
+    /// Records the epoch in a peer's heartbeat. The highest is kept, because heartbeats can arrive out of order.
     pub(crate) fn hear_epoch(&mut self, beat: &Beat) {
         let heard = beat.claim(self.settings.id).map_or(0, |claim| claim.epoch);
         self.epochs.heard = self.epochs.heard.max(heard);
     }
 
-    /// Nothing of it runs here, by what is known.
+    /// Returns whether the group is known to be stopped on this node.
     pub(crate) fn is_free(&self) -> bool {
         matches!(self.state, State::Idle(_) | State::Want { .. })
     }
@@ -179,7 +182,7 @@ impl Group {
         if let State::Held(hold) = &mut self.state { Some(hold) } else { None }
     }
 
-    /// Do its services run here without their addresses?
+    /// Returns whether the services run on this node with their addresses removed.
     pub(crate) fn is_suspended(&self) -> bool {
         self.hold().is_some_and(|hold| hold.suspension.is_some())
     }
@@ -188,7 +191,7 @@ impl Group {
         if let State::Found(leftover) = self.state { Some(leftover) } else { None }
     }
 
-    /// Do its addresses belong on this node?
+    /// Returns whether this node is entitled to the group's service addresses.
     pub(crate) fn has_addresses(&self) -> bool {
         matches!(self.state, State::Held(_) | State::Stopping { in_order: true, .. })
     }
@@ -201,7 +204,7 @@ impl Group {
         if let Some(Order::To(node)) = &self.order { Some(node) } else { None }
     }
 
-    /// Number of the message in which the present wish was first said.
+    /// Returns the sequence number of the first heartbeat that announced the current `Want` claim.
     pub(crate) fn wished_at(&self) -> Option<Sequence> {
         if let State::Want { said, .. } = self.state { said } else { None }
     }

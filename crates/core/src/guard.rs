@@ -1,6 +1,7 @@
-//! A second judge inside the core: it keeps its own books from what comes in and what goes out, and looks at every
-//! output before it leaves (the assertions S4, S7, S11 and S12). It was written apart from the deciding code and asks
-//! none of it. Not here: decisions; it can hold back a start or a message and tell of it, no more.
+//! An independent safety check of every output of the core (the assertions S4, S7, S11 and S12).
+//!
+//! The guard keeps its own records of inputs and outputs, and calls none of the code that makes decisions. It can only
+//! veto a start or a message, and report the violation.
 
 mod said;
 mod speaker;
@@ -24,59 +25,59 @@ use serde::{Deserialize, Serialize};
 use speaker::Speaker;
 use std::time::Duration;
 
-/// A broken assertion, in a sentence for people.
+/// A violated assertion, with a message for the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) rule: Assertion,
     pub(crate) what: String,
-    /// What it is about, so that the same thing is not told at every moment.
+    /// Identifies the subject of the violation, so that repeated reports can be suppressed.
     about: u64,
-    /// The output must not leave.
+    /// The output must be dropped.
     pub(crate) withhold: bool,
 }
 
-/// One group here, as the jobs say.
+/// The state of one group on this node, derived only from jobs and their results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Hold {
     id: GroupId,
     key: String,
-    /// Its home is this node.
+    /// This node is the group's home node.
     at_home: bool,
-    /// Two that run it at once damage its data.
+    /// Running the group on two nodes at once would corrupt its data.
     #[serde(default)]
     once: bool,
-    /// Started here, and not given up since: starting it again takes it from nobody.
+    /// The group was started here and not stopped since, so another start is a restart and not a takeover.
     kept: bool,
-    /// Something may be left of it here: nobody has looked yet, or a stop has not ended well.
+    /// Resources may still be running: the group has not been inspected, or its stop has not succeeded.
     unstopped: bool,
     job: Option<(JobId, JobKind)>,
 }
 
-/// The books.
+/// The guard's own records of groups, peers and sent messages.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Guard {
     me: NodeName,
     timing: Timing,
-    /// Neither a pair nor a third voice: only deadtime counts.
+    /// The cluster is not a pair and has no quorum, so no peer may be declared dead before deadtime.
     #[serde(default)]
     several: bool,
-    /// Two nodes, so that what a Heartbeat says of its halves has a meaning.
+    /// Whether a legacy peer's `local` and `foreign` resource reports can be interpreted. That needs a pair.
     judges_halves: bool,
     groups: Vec<Hold>,
     peers: Vec<Speaker>,
     said: Said,
-    /// The peer whose message, the input at hand, must change nothing.
+    /// The index of the sender, if the current input is a duplicate or outdated message that must have no effect.
     repeated: Option<usize>,
-    /// In no picture of a recording: a replay tells it once more.
+    /// Recently reported violations. Snapshots omit them, so a replay reports them once more.
     #[serde(skip)]
     told: Told<(Assertion, u64)>,
-    /// The last input.
+    /// The time of the last input.
     #[serde(default)]
     noted: Moment,
 }
 
 impl Guard {
-    /// `known`: how far each peer was heard before this life of ours.
+    /// Creates the guard. `known` has the last message received from each peer before this daemon started.
     pub(crate) fn new(settings: &Settings, known: &[(NodeName, Generation, Sequence)]) -> Guard {
         let hold = |g: &crate::settings::GroupSettings| Hold {
             id: g.id,
@@ -103,14 +104,15 @@ impl Guard {
         }
     }
 
-    /// Notes what happened, before anybody decides on it.
+    /// Records an input before the core acts on it.
     pub(crate) fn note(&mut self, now: Moment, input: &Input) {
         self.repeated = None;
         let passed = now.since(std::mem::replace(&mut self.noted, now));
         match input {
             Input::Heard { message, .. } => self.hear(message, now),
             Input::Stalled { for_ms } => {
-                // While a machine sleeps its clock may stand still, and what was long ago stays so.
+                // The clock may stand still while a host is suspended, so discount no more time than it shows as
+                // elapsed.
                 let stall = Duration::from_millis(*for_ms).min(passed);
                 self.peers.iter_mut().for_each(|p| p.excuse(now, stall));
             }
@@ -132,7 +134,7 @@ impl Guard {
                 };
                 let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
                 for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
-                    // Two signs may each have it examined. Only an answer voids what the first one found.
+                    // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
                     peer.examined = peer.examined.filter(|_| *pulse != Pulse::Beats).into_iter().chain(limit).min();
                 }
             }
@@ -170,10 +172,10 @@ impl Guard {
         }
     }
 
-    /// May this job be given out? It counts as given out when it may.
+    /// Checks whether a job may be issued, and records it if so.
     ///
     /// # Errors
-    /// The assertion that it would break.
+    /// Returns the assertion that the job would violate.
     pub(crate) fn allow(&mut self, job: &Job, now: Moment) -> Result<(), Broken> {
         let Some(index) = self.groups.iter().position(|g| g.id == job.group) else { return Ok(()) };
         match job.kind {
@@ -184,17 +186,17 @@ impl Guard {
             JobKind::Stop | JobKind::Yield => {
                 (self.groups[index].kept, self.groups[index].unstopped) = (false, true);
             }
-            // What is warm may run on every node.
+            // These jobs take nothing over, so they are safe on any node.
             JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce => return Ok(()),
         }
         self.groups[index].job = Some((job.id, job.kind));
         Ok(())
     }
 
-    /// May what ran here before this life stay? It counts as started here when it may.
+    /// Checks whether a group left by the previous daemon may be adopted, and records it as started if so.
     ///
     /// # Errors
-    /// The assertion that it would break.
+    /// Returns the assertion that the adoption would violate.
     pub(crate) fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), Broken> {
         let Some(index) = self.groups.iter().position(|g| g.id == group) else { return Ok(()) };
         self.judge_others(&self.groups[index], now)?;
@@ -208,7 +210,7 @@ impl Guard {
             return Ok(());
         }
         if group.unstopped {
-            let what = format!("{me} would start {key} before its own stop of it has ended well");
+            let what = format!("{me} tried to start {key} before its own stop of that group had succeeded");
             return Err(Broken { rule: Assertion::S7, what, about: u64::from(group.id.0), withhold: true });
         }
         self.judge_others(group, now)
@@ -218,9 +220,12 @@ impl Guard {
         let broken = |rule, what| Err(Broken { rule, what, about: u64::from(group.id.0), withhold: true });
         let (me, key) = (&self.me, &group.key);
         for peer in &self.peers {
-            let examined = peer.examined.filter(|_| !group.once);
+            let examined = if group.once { None } else { peer.examined };
             let early = [examined, peer.refused, peer.early].into_iter().flatten().min();
-            let dead = early.filter(|_| !self.several).unwrap_or(self.timing.deadtime());
+            let dead = match early {
+                Some(early) if !self.several => early,
+                _ => self.timing.deadtime(),
+            };
             let Some((state, ago)) = peer.claim(group.id, group.at_home, self.judges_halves, now, dead) else {
                 continue;
             };
@@ -228,11 +233,11 @@ impl Guard {
             match state {
                 ClaimState::Idle | ClaimState::Want => {}
                 ClaimState::Stopping => {
-                    let what = format!("{me} would start {key}, which {name} said {ago} ms ago it is still stopping");
+                    let what = format!("{me} tried to start {key}, which {name} was still stopping {ago} ms ago");
                     return broken(Assertion::S7, what);
                 }
                 ClaimState::Starting | ClaimState::Running | ClaimState::Blocked => {
-                    let what = format!("{me} would start {key}, which {name} said {ago} ms ago it holds ({state:?})");
+                    let what = format!("{me} tried to start {key}, which {name} reported as {state:?} {ago} ms ago");
                     return broken(Assertion::S4, what);
                 }
             }
@@ -240,18 +245,19 @@ impl Guard {
         Ok(())
     }
 
-    /// Looks at an output that is about to leave.
+    /// Checks an output before it leaves the core.
     pub(crate) fn look(&mut self, output: &Output) -> Option<Broken> {
         match output {
             Output::Say(message) => {
                 let again = self.said.has_said(message);
                 let broken = self.said.check(message);
-                // What is said again for a peer that lost it names what was heard then.
+                // A retransmitted heartbeat carries old acknowledgements, so do not check them.
                 broken.or_else(|| if again { None } else { self.judge_hears(message) })
             }
             Output::RememberPeer { node, generation, sequence, .. } => {
                 let peer = self.peers.iter_mut().find(|p| p.name == *node)?;
-                let what = peer.is_remembered((*generation, *sequence)).err()?;
+                let error = peer.is_remembered((*generation, *sequence)).err()?;
+                let what = format!("tried to persist a wrong sequence number for {node}: {error}");
                 Some(Broken { rule: Assertion::S12, what, about: 0, withhold: true })
             }
             Output::Tell(event) => self.judge_event(event),
@@ -259,20 +265,21 @@ impl Guard {
         }
     }
 
-    /// What a beat of ours says of the others: each of them was heard so far, and is never heard less far later.
+    /// Checks the acknowledgements in our heartbeat: they must never decrease, nor exceed what was received.
     fn judge_hears(&mut self, message: &Message) -> Option<Broken> {
         let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
         let mut found = None;
         for hears in &beat.hears {
             let Some(peer) = self.peers.iter_mut().find(|p| p.name == hears.node) else { continue };
-            if let Err(what) = peer.is_named((hears.generation, hears.sequence)) {
+            if let Err(error) = peer.is_named((hears.generation, hears.sequence)) {
+                let what = format!("acknowledged a wrong sequence number of {}: {error}", hears.node);
                 found = Some(Broken { rule: Assertion::S12, what, about: 1, withhold: false });
             }
         }
         found
     }
 
-    /// A message that was heard before, or was overtaken, is no reason for any of these.
+    /// Checks that a duplicate or outdated message has not changed the state of its sender.
     fn judge_event(&self, event: &Event) -> Option<Broken> {
         let peer = &self.peers[self.repeated?];
         let about = match event {
@@ -283,11 +290,11 @@ impl Guard {
         if !peer.is_settled() || about != Some(&peer.name) {
             return None;
         }
-        let what = format!("a message of {} that was heard before, or was overtaken, led to {event:?}", peer.name);
+        let what = format!("a duplicate or outdated message from {} caused the event {event:?}", peer.name);
         Some(Broken { rule: Assertion::S12, what, about: 2, withhold: false })
     }
 
-    /// Is it worth telling, or was it told just now?
+    /// Returns whether to report a violation. Repeats are rate-limited.
     pub(crate) fn is_news(&mut self, broken: &Broken, now: Moment) -> bool {
         self.told.is_news((broken.rule, broken.about), now)
     }

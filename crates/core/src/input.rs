@@ -1,5 +1,4 @@
-//! Everything that can happen to the core. One input, then drain the outputs until `SleepUntil`.
-//! Not here: what follows from it.
+//! The inputs of the core, including operator requests and their responses.
 
 use crate::beat::Pause;
 use crate::fastdead::Observed;
@@ -13,120 +12,120 @@ use crate::status::Status;
 use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
 
-/// One thing that happened. Can be written as one JSON line.
+/// One input of the core. Serialises to one JSON line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
-    /// An authentic message arrived. The caller vouches for the authenticity.
+    /// A message has arrived. The caller must have authenticated it.
     Heard { link: LinkName, message: Message },
-    /// A frame that bears the name of a peer, or comes from where it is known to be (`placed`), was refused. It says nothing,
-    /// but somebody sent it.
+    /// A frame that bears a peer's name, or comes from its known address (`placed`), was rejected. Its content is
+    /// ignored, but it suggests that the peer is up.
     Refused { link: LinkName, node: NodeName, why: Refusal, placed: bool },
-    /// The machine at the other end of a link refuses beats: no daemon has the port open there. Told only where every
-    /// network of this node is unicast, as nothing else is refused.
+    /// The peer's host reports the heartbeat port as closed, so no daemon runs there. Reported only if all network
+    /// links are unicast, because other kinds get no such error.
     Unreachable { link: LinkName },
-    /// A medium of this node opened or failed; `why` is for people.
+    /// A link of this node has opened or failed. `why` is a description for messages.
     LinkChanged { link: LinkName, open: bool, why: String },
-    /// Carrier of a network interface of this node, by kernel event.
+    /// The kernel reports the carrier state of a network interface.
     CarrierChanged { interface: String, carrier: bool },
-    /// What the cable of a serial medium says of the power of the machine at its other end: told when the line opens, and when
-    /// that changes.
+    /// The peer's power state, read from the control lines of a serial link. Reported when the link opens, and on each
+    /// change.
     Power { link: LinkName, power: Power },
-    /// Where the addresses of a group belong on this node, told whenever that changes; before it the settings say so.
+    /// The interfaces for a group's service addresses have changed. Until the first such input, the settings apply.
     Placed { group: GroupId, place: Place },
-    /// Whether this node leads, for a group that follows a leader; told whenever that changes. `said` is for people.
+    /// The result of a group's leader check has changed. `said` is the response, for messages.
     Followed { group: GroupId, lead: Lead, said: String },
-    /// A watched host outside the cluster answered (`ping`), or one of its group did (`ping_group`).
+    /// A ping node, or a member of a `ping_group`, has answered.
     Pinged { node: NodeName },
-    /// Hands is there (again) and has looked at every group.
+    /// The hands process has started and has inspected every group.
     HandsUp { found: Vec<(GroupId, Condition)> },
-    /// Hands is gone; heart is starting it again.
+    /// The hands process has exited; the heart process restarts it.
     HandsDown,
-    /// What hands has on disk of that peer's silences in the last seven days, this life's reports included.
+    /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including this incarnation's
+    /// reports.
     Gaps { node: NodeName, observed: Observed },
-    /// What hands has on disk of a maintenance, from before this life.
+    /// The maintenance record that the previous daemon persisted.
     Paused { pause: Pause },
-    /// What [`Output::RememberRule`](crate::Output::RememberRule) said is on disk.
+    /// The quorum rule from [`Output::RememberRule`](crate::Output::RememberRule) has been persisted.
     RuleWritten { agreed: Agreed },
-    /// What [`Output::RememberRights`](crate::Output::RememberRights) said is on disk.
+    /// The write grants from [`Output::RememberRights`](crate::Output::RememberRights) have been persisted.
     RightsWritten { records: Vec<(GroupId, Record)> },
-    /// How the copy of a group stands; told whenever that changes.
+    /// The observed state of a group's replica has changed.
     Sighted { group: GroupId, sight: Sight },
-    /// A resource of a group that runs here has failed, by kernel event or by a check; `why` names it. Hands watches the
-    /// group no more until it was started again. Of a group that does not run here: one of its warm services, or something
-    /// of it comes back here again and again.
+    /// A resource has failed; `why` names it. The hands process stops monitoring the group until it is started again.
+    ///
+    /// On a standby, this means that a warm service has failed, or that a stray resource keeps reappearing.
     ResourceFailed { group: GroupId, why: String },
     /// A group has started here, but a port that worked on another node refuses connections. Repeated while that lasts.
     PortRefused { group: GroupId, why: String },
-    /// Nothing of a group whose stop had failed runs here any more: it has ended after all.
+    /// The resources of a group that failed to stop have exited by themselves.
     EndedAfterAll { group: GroupId },
-    /// A job ended.
+    /// The hands process has finished a job.
     JobDone { id: JobId, group: GroupId, outcome: Outcome },
-    /// Somebody asks, by command or signal.
+    /// A request has arrived from a command or a signal.
     Asked { id: AskId, ask: Ask },
-    /// This process did not run for this long; whatever arrived meanwhile follows before the next `Tick`, and nothing is
-    /// taken until then.
+    /// This process did not run for `for_ms`. The queued inputs follow, and no group is taken until the next `Tick`.
     Stalled { for_ms: u64 },
-    /// Nobody refreshed the service addresses of this node in time, because it did not run: the kernel has taken them
-    /// away, and another node may have what ran here. Follows `Stalled`.
+    /// The service addresses expired during a stall, so a peer may have taken over. Follows `Stalled`.
     Lapsed,
-    /// The moment of the last `SleepUntil` has come, or any other reason to look at the clock.
+    /// The time of the last `SleepUntil` has come. Extra ticks are harmless.
     Tick,
-    /// Hands has asked other machines. Recordings and the bridge spell a reply by its own name.
+    /// The result of a probe or request to another host. Serialised under the name of the inner variant.
     #[serde(untagged)]
     Reply(Reply),
 }
 
-/// Why frames of a peer are refused.
+/// The reason why a peer's frames are rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Refusal {
-    /// The digest does not match, or its key number is not ours: nobody vouches for the sender.
+    /// Authentication failed: the digest does not match, or the key number is unknown.
     Key,
-    /// The digest matches, but what the frame says cannot be read here: another version.
+    /// The frame is authentic but cannot be parsed, so the peer runs an incompatible version.
     Version,
 }
 
-/// Where the addresses of a group belong: interfaces and networks come, go and get other names while a node runs.
+/// The interfaces for a group's service addresses. Interfaces can appear, vanish or be renamed while the daemon runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// The interfaces that they need here, with their carrier.
+    /// The name and the carrier state of each interface.
     pub interfaces: Vec<(String, bool)>,
-    /// Why one of them belongs nowhere yet, for people.
+    /// A message that explains why an address matches no interface.
     pub lacks: Option<String>,
 }
 
-/// Number of a question, chosen by the asker.
+/// Identifies a request. The caller chooses the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct AskId(pub u64);
 
-/// What can be asked.
+/// A request to the core, usually from an operator's command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Ask {
-    /// The whole picture.
+    /// Report the status of the cluster.
     Status,
-    /// Give these groups to the other side (`hb_standby`).
+    /// Move these groups to a peer (`hb_standby`).
     Standby { which: Which },
-    /// Take these groups from the other side (`hb_takeover`).
+    /// Move these groups to this node (`hb_takeover`).
     Takeover { which: Which },
-    /// Take all groups, and do not wait initdead for a node that was never heard, nor for a third voice that is
-    /// gone: the operator knows that the node is off.
+    /// Take all groups without waiting for initdead or for an unreachable witness. The operator asserts that the peer
+    /// is powered off.
     TakeoverNow,
-    /// The same, also where the copy of this node may lack confirmed writes.
+    /// Like `TakeoverNow`, even if this node's replica may lack committed writes.
     AcceptLoss,
-    /// The copy of a group, named by its key, has lost the other one: may it go on alone?
+    /// Request the write grant for the group with this key, whose primary has lost its replica.
     Outdate { group: String },
     /// Move one group, named by its key, to a node.
     Move { group: String, node: NodeName },
     /// Forget the failures of a group, or of all.
     Cleanup { group: Option<String> },
-    /// Release everything, say goodbye, end.
+    /// Release all groups, announce the shutdown, and exit.
     Shutdown,
-    /// End and leave everything running for the next daemon, which is there within that time; nothing said, the usual one.
+    /// Exit and leave all services running for the next daemon, which starts within `within_ms`. `None` selects the
+    /// default.
     Restart { within_ms: Option<u64> },
-    /// Have nothing of these groups, by their keys, restarted, moved or taken on any node for this long; none named: all; no time
-    /// said: an hour.
+    /// Pause restarts and failover on all nodes. `groups` lists keys, and empty means all groups. `for_ms` defaults to
+    /// one hour.
     Maintain {
         #[serde(default)]
         groups: Vec<String>,
@@ -135,11 +134,11 @@ pub enum Ask {
         #[serde(default)]
         why: String,
     },
-    /// End that now.
+    /// End maintenance immediately.
     EndMaintenance,
 }
 
-/// The four words of `hb_standby` and `hb_takeover`, seen from the node that is asked.
+/// The group selector of `hb_standby` and `hb_takeover`, relative to the node that gets the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Which {
@@ -148,20 +147,20 @@ pub enum Which {
     Local,
     /// Groups whose home is another node.
     Foreign,
-    /// As `Foreign`, said by somebody who wants things back home.
+    /// A synonym of `Foreign`, used to request a failback.
     Failback,
 }
 
-/// The answer to an [`Ask`], given when the work is done, not when it was understood.
+/// The response to an [`Ask`]. It is sent when the work is complete, not when the request is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Answer {
     Status(Box<Status>),
-    /// It is done; `said` is a sentence for people.
+    /// The request succeeded. `said` is a message for the operator.
     Done {
         said: String,
     },
-    /// It was not done; `why` is a sentence for people.
+    /// The request was refused or has failed. `why` is a message for the operator.
     Refused {
         why: String,
     },

@@ -1,95 +1,95 @@
-//! What heart asks of hands, and what comes back.
-//! Not here: how a job is done (systole, hands).
+//! The jobs that the core gives to the hands process, and their results.
 
 use crate::names::{GroupId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// Number of a job; never used twice in one life of heart.
+/// Identifies a job. Unique within one run of the heart process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct JobId(pub u64);
 
-/// One piece of work on one group. At most one job per group is under way.
+/// One operation on one group. At most one job per group is in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Job {
     pub id: JobId,
     pub group: GroupId,
     pub kind: JobKind,
-    /// `Start`, `Yield`: a planned move from or to that living node, which does its part so that no connection is lost.
+    /// For `Start` and `Yield`: the other node of a switchover, which cooperates so that no connection is lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<NodeName>,
-    /// `Stop`, `Yield`: another node has the addresses by now, or may have, so they are taken off before anything else is
-    /// stopped, which may take long. A stop that is under way is given out once more with this word when that becomes so.
+    /// For `Stop` and `Yield`: remove the addresses before stopping the services, because a peer may already have them.
+    /// A running stop is reissued with this flag when that becomes necessary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub addresses_first: bool,
 }
 
+/// The operation that a job performs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JobKind {
-    /// Start the resources left to right; after a failure stop again what was started. Idempotent.
+    /// Start the resources from left to right. After a failure, stop those that were started. Idempotent.
     Start,
-    /// Stop right to left, going on after a failed stop. Idempotent.
+    /// Stop the resources from right to left, continuing after a failed stop. Idempotent.
     Stop,
-    /// Stop right to left what moves; what is warm runs on. Idempotent.
+    /// Like `Stop`, but leave the warm services running. Idempotent.
     Yield,
-    /// Start what is warm, and nothing else; after a failure stop again what was started. Idempotent.
+    /// Start only the warm services. After a failure, stop those that were started. Idempotent.
     Warm,
-    /// Stop what is warm; nothing else runs. Idempotent.
+    /// Stop the warm services of a group that is otherwise stopped. Idempotent.
     Cool,
-    /// Look what runs, change nothing.
+    /// Check which resources are running, without changing anything.
     Inspect,
-    /// Tell the network again who owns the addresses.
+    /// Announce the service addresses again, to update the neighbours' caches.
     Announce,
 }
 
-/// How a job ended.
+/// The result of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Start, Warm: everything runs. Stop, Yield, Cool: nothing is left. Announce: done.
+    /// The job succeeded.
     Done,
-    /// Inspect: what was found.
+    /// The result of an `Inspect` job.
     Found(Condition),
-    /// Start, Warm: it failed and everything was stopped again.
+    /// A `Start` or `Warm` job failed, and everything that it started was stopped again.
     Failed { why: String },
-    /// Something may still run here although it should not: a stop failed or hung.
+    /// A stop failed or hung, so resources may still be running.
     Stuck { why: String },
-    /// Given up because a newer job replaced it; nothing is known.
+    /// A newer job replaced this one. The state of the resources is unknown.
     Cancelled,
 }
 
-/// What of a group runs on this node; its warm services, which run on every node, do not count.
+/// The result of inspecting a group on this node. Warm services do not count, because they run on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Condition {
-    /// Every resource that can be asked is stopped.
+    /// Every resource with a status check is stopped.
     Stopped,
-    /// Some run, some do not.
+    /// Only some resources are running.
     Partial,
-    /// Every resource that can be asked runs.
+    /// Every resource with a status check is running.
     Running,
-    /// The same, and its addresses are there by an earlier right that ends in this many seconds.
+    /// Like `Running`, with service addresses that expire in `for_s` seconds.
     Lasts { for_s: u32 },
-    /// Its addresses are there by such a right, as far as they are, and something else is not as its line says: a service does
-    /// not run, or the line was changed meanwhile. A start does what is missing and leaves the rest alone.
+    /// The addresses that are present expire in `for_s` seconds, but a service is down or the configuration has
+    /// changed. A start adds only what is missing.
     LastsInPart { for_s: u32 },
 }
 
-/// How far the warm services of a group are on a node that does not hold it.
+/// The state of a group's warm services on a standby.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Warmth {
-    /// Something may run; nobody has looked, or its last job was given up.
+    /// The services may be running: they were not checked, or their last job was cancelled.
     #[default]
     Unknown,
-    /// Nothing of it runs.
+    /// The services are stopped.
     Cold,
-    /// Being started.
+    /// The services are being started.
     Warming,
-    /// All of it runs and is watched.
+    /// All services are running and monitored.
     Warm,
-    /// Being stopped.
+    /// The services are being stopped.
     Cooling,
-    /// It could not be stopped.
+    /// The services failed to stop.
     Stuck,
 }

@@ -1,5 +1,4 @@
-//! The protection level as a rule over the configuration and the evidence that its safeguards work (decision 13).
-//! Not here: reading the configuration and wording the result (systole-config), the rehearsal that tests the rule (systole-sim).
+//! Computes the protection level from the configuration and from the evidence that its safeguards work (decision 13).
 
 mod ceiling;
 #[cfg(test)]
@@ -24,11 +23,11 @@ pub struct Safeguards {
     pub links: Vec<LinkName>,
     /// Serial links that need more than half of deadtime for one heartbeat. They cannot replace another link.
     pub slow_links: Vec<LinkName>,
-    /// `#@ expire`.
+    /// Service addresses expire unless the daemon renews them (`#@ expire`).
     pub expire: bool,
     /// There is a witness, or there are three nodes.
     pub quorum: bool,
-    /// Every node has a fence.
+    /// Every node has a fence device.
     pub fences: bool,
     pub groups: Vec<GroupSafeguards>,
 }
@@ -36,10 +35,11 @@ pub struct Safeguards {
 /// The parts of one group that decide the level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupSafeguards {
-    pub key: String,
+    /// The group's display name.
+    pub label: String,
     /// The nodes that may run the group, its home node first.
     pub nodes: Vec<NodeName>,
-    /// The interfaces of its addresses.
+    /// The interfaces of the group's service addresses.
     pub interfaces: Vec<LinkName>,
     /// An answer to an ARP probe for one of its addresses vetoes a failover.
     pub probed: bool,
@@ -48,7 +48,7 @@ pub struct GroupSafeguards {
     pub storage: Storage,
 }
 
-/// Where a group keeps its data.
+/// The kind of storage that holds a group's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Storage {
     /// No resource of the group is known to have data.
@@ -67,7 +67,7 @@ pub enum Storage {
     Replica,
 }
 
-/// What is known to be wrong with the safeguards. The default is that all of them work.
+/// The known faults of the safeguards. The default is that all of them work.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Evidence {
     /// Links on which no heartbeats pass.
@@ -86,11 +86,12 @@ pub struct Evidence {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Level {
     pub limit: Limit,
-    /// Only for level 0, and only if such a change helps.
+    /// The change that would raise level 0, if there is one. Always `None` for higher levels.
     pub raise: Option<Raise>,
 }
 
-/// The reason why a level is not higher. `group` is the key of the first group concerned, `node` its home node.
+/// The reason why a level is not higher. `group` is the display name of the first group concerned, `node` its home
+/// node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Limit {
     /// Losing the only link looks like the death of the peer.
@@ -124,7 +125,7 @@ pub enum Limit {
 pub struct Raise {
     /// A network to add.
     pub link: Option<LinkName>,
-    /// `#@ expire on`.
+    /// Whether to add `#@ expire on`.
     pub expire: bool,
     /// The level after the change.
     pub level: u8,
@@ -144,7 +145,7 @@ impl Limit {
 }
 
 impl Level {
-    /// 0 to 4.
+    /// Returns the level as a number from 0 to 4.
     pub fn number(&self) -> u8 {
         self.limit.level()
     }
@@ -155,7 +156,7 @@ impl Safeguards {
         self.quorum && !evidence.quorum_inactive
     }
 
-    /// Do the fences count towards the level, once they are tested? They do only where a group has a shared disk.
+    /// Returns whether tested fence devices count towards the level. They do only if a group has a shared disk.
     pub fn relies_on_fences(&self) -> bool {
         let is_shared =
             |group: &GroupSafeguards| matches!(group.storage, Storage::SharedDisk | Storage::UnsafeSharedDisk);
@@ -179,7 +180,7 @@ pub fn level(safeguards: &Safeguards, evidence: &Evidence) -> Option<Level> {
     Some(Level { raise: (limit.level() == 0).then(|| case.raise()).flatten(), limit })
 }
 
-/// A name for one more network: that of the last one with the next free number.
+/// Suggests a name for an additional interface: the last interface's name with the next free number.
 pub fn spare_link(links: &[LinkName]) -> LinkName {
     let last = links.iter().rfind(|link| !is_line(link)).map_or("", |link| &*link.0);
     let stem = last.trim_end_matches(|c: char| c.is_ascii_digit());
@@ -205,17 +206,19 @@ impl Case<'_> {
         worst.unwrap_or_else(|| ceiling(self.safeguards, self.evidence))
     }
 
-    /// Can a node start the group while its silent peer may still be running?
+    /// Returns whether a node can start the group while its silent peer may still be running.
     fn fails_over_on_silence(&self, group: &GroupSafeguards) -> bool {
         let (quorum, fence) = (self.safeguards.has_quorum(self.evidence), self.safeguards.has_fence(self.evidence));
-        // A write grant from the quorum replaces the fence. Without a quorum, a safe replica waits for a fence or a person.
+        // A write grant from the quorum replaces fencing. Without a quorum, a safe replica waits for fencing or an
+        // operator.
         let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != Storage::Replica);
         unfenced && group.nodes.len() > 1 && (quorum || self.safeguards.nodes == 2)
     }
 
-    /// The most ordinary single fault after which two nodes run the group.
+    /// Returns the most common single fault that makes two nodes run the group.
     fn split_brain(&self, group: &GroupSafeguards) -> Option<Limit> {
-        let (key, node) = (group.key.clone(), group.nodes.first()?.clone());
+        let label = group.label.clone();
+        let node = group.nodes.first()?.clone();
         let quorum = self.safeguards.has_quorum(self.evidence);
         let carries = |link: &LinkName| group.interfaces.contains(link);
         let probed = group.probed && !self.evidence.failed_links.iter().any(carries);
@@ -225,14 +228,14 @@ impl Case<'_> {
             && !quorum
             && (!probed || carries(link))
         {
-            Some(Limit::SingleLink { group: key, link: link.clone() })
+            Some(Limit::SingleLink { group: label, link: link.clone() })
         } else if probed {
             let link = networks.find(carries).filter(|_| lifetime.is_none())?;
-            Some(Limit::NoExpiry { group: key, node, link })
+            Some(Limit::NoExpiry { group: label, node, link })
         } else if lifetime.is_none_or(|time| time + EXPIRED_WITHIN > self.safeguards.timing.deadtime() + OVERLAP_MAX) {
-            Some(Limit::OutlivesDaemon { group: key, node, link: networks.next() })
+            Some(Limit::OutlivesDaemon { group: label, node, link: networks.next() })
         } else {
-            (!quorum).then_some(Limit::NoProbe { group: key, node })
+            (!quorum).then_some(Limit::NoProbe { group: label, node })
         }
     }
 

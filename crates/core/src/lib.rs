@@ -1,9 +1,11 @@
-//! systole-core decides: membership, detection, groups, grounds for takeover.
-//! Here live pure state machines. Not here: clocks, sockets, files, threads, randomness, bytes on a wire.
-//! Same inputs at the same moments give the same outputs, on every machine.
+//! The decision logic of Systole: membership, failure detection, quorum, and the placement of resource groups.
+//!
+//! [`Cluster`] is a pure state machine that takes an [`Input`] and produces [`Output`]s. It uses no clock, IO, threads
+//! or randomness, so the same inputs at the same times give the same outputs on every host.
 #![forbid(unsafe_code)]
 
 pub mod beat;
+mod cause;
 mod clock;
 pub mod cluster;
 mod command;
@@ -42,6 +44,7 @@ mod voices;
 pub mod vote;
 
 pub use beat::{Beat, Claim, ClaimState, Fitness, Hears, Outlook, Pause, Seen, Waits};
+pub use cause::{GroupCause, StartCause, StopCause};
 pub use cluster::Cluster;
 pub use decision::{Decision, Silent};
 pub use fastdead::{FastDead, Observed};

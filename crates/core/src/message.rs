@@ -1,13 +1,12 @@
-//! Messages as they are meant, after authentication and before encoding.
-//! Not here: bytes, digests, field names (systole-wire).
+//! The messages between nodes, in decoded and authenticated form. See systole-wire for their encoding.
 
 use crate::beat::Beat;
 use crate::names::{Generation, NodeName, Sequence, Uuid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// One message of the cluster. Wall clock, load and ttl are not part of it: no decision may depend on them,
-/// so the wire layer stamps them on while encoding.
+/// One message between nodes. Wall-clock time, load and TTL are added during encoding, so that no decision can depend
+/// on them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Message {
     /// Originator (`src`).
@@ -18,91 +17,91 @@ pub struct Message {
     pub to: Option<NodeName>,
     /// Addressee's identity (`destuuid`), when the sender knows it.
     pub to_uuid: Option<Uuid>,
-    /// The sender's life (`hg`); absent on the ping beats of Heartbeat.
+    /// The sender's generation (`hg`). Absent in the ping messages of legacy Heartbeat.
     pub generation: Option<Generation>,
-    /// Number within that life (`seq`); absent on types that begin with `NS_`.
+    /// The sequence number within that generation (`seq`). Absent in types that begin with `NS_`.
     pub sequence: Option<Sequence>,
-    /// What it says.
+    /// The type and payload of the message.
     pub body: Body,
 }
 
-/// What a message says (`t`).
+/// The type (`t`) and payload of a message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Body {
-    /// `status`: the beat.
+    /// `status`: a heartbeat.
     Status {
-        /// `st`.
+        /// `st`: the sender's state.
         state: NodeState,
-        /// `dt`: the deadtime the sender asks for itself, in milliseconds.
+        /// `dt`: the deadtime that peers should apply to the sender, in milliseconds.
         deadtime_ms: Option<u64>,
         /// `protocol=1` present: flow control and `reqnodes` are expected.
         flow_control: bool,
-        /// What a Systole node adds; a Heartbeat peer sends none and ignores ours.
+        /// Systole's extension. A legacy peer sends none and ignores ours.
         beat: Option<Arc<Beat>>,
     },
-    /// `NS_ackmsg`: everything up to this number has arrived.
+    /// `NS_ackmsg`: acknowledges all messages up to this sequence number.
     Ack { sequence: Sequence },
-    /// `NS_rexmit`: please send these again.
+    /// `NS_rexmit`: requests the retransmission of a range of messages.
     Rexmit { first: Sequence, last: Sequence },
-    /// `NS_nak_rexmit`: that number is gone for good.
+    /// `NS_nak_rexmit`: the requested message is no longer available.
     RexmitRefused { first: Sequence, info: String },
-    /// `reqnodes`.
+    /// `reqnodes`: requests the list of nodes. Also used to check that a late peer is alive.
     ReqNodes,
-    /// `repnodes`.
+    /// `repnodes`: the response to `reqnodes`.
     RepNodes { nodes: Vec<NodeName>, deleted: Vec<NodeName> },
-    /// `starting`.
+    /// `starting`: the sender has joined, and requests a resource report.
     Starting,
-    /// `resource`: what the sender holds, in Heartbeat's two bits.
+    /// `resource`: reports whether the sender runs its local groups, the foreign groups, or both.
     Resource { hold: Hold, full: bool, stable: Option<bool>, info: Option<String> },
-    /// `ask_resources`: the three-phase standby of Heartbeat.
+    /// `ask_resources`: one phase of legacy Heartbeat's three-phase switchover.
     AskResources { hold: Hold, info: String },
-    /// `hb_takeover`.
+    /// `hb_takeover`: asks the peer to hand over groups.
     Takeover { hold: Hold },
-    /// `ip-request` (legacy mode).
+    /// `ip-request`: asks the peer to release one group (`auto_failback legacy`).
     IpRequest { key: String },
-    /// `ip-request-resp`.
+    /// `ip-request-resp`: the response to `ip-request`.
     IpRequestReply { key: String, we_own: bool, ok: bool },
-    /// `stonith`.
+    /// `stonith`: reports the result of fencing a node.
     Stonith { node: String, result: String },
-    /// `shutdone`: everything is released, the sender goes down.
+    /// `shutdone`: the shutdown notice. The sender has released all groups and exits.
     ShutDone,
-    /// `query-cstatus`: does this client program run there? `asker` comes back in the answer.
+    /// `query-cstatus`: asks whether a client program runs on the peer. The response echoes `asker`.
     QueryClient { client: String, asker: String },
-    /// `respond-cstatus`.
+    /// `respond-cstatus`: the response to `query-cstatus`.
     RespondClient { client: String, asker: String, online: bool },
     /// `num_ping_nodes` of Heartbeat's ipfail: this many ping nodes answer the sender.
     PingCount { count: u64 },
-    /// `you_are_dead` of ipfail: more of them answer the sender than you.
+    /// `you_are_dead` of ipfail: the sender reaches more ping nodes than the receiver.
     YouAreDead,
-    /// `abort_giveup` of ipfail: as many answer the sender as you, so stay.
+    /// `abort_giveup` of ipfail: both nodes reach equally many ping nodes, so the receiver keeps its groups.
     AbortGiveup,
-    /// From the hands of one Systole to those of another: that part of the lines of your configuration, please. The core
-    /// never sees it. `number` comes back in the answer.
+    /// Requests one part of the peer's configuration. Handled by the hands process, never by the core. The response
+    /// echoes `number`.
     AskLines { number: u64, part: u16 },
-    /// The answer: one of `parts` parts of a text.
+    /// The response to `AskLines`: one of `parts` pieces of the configuration.
     Lines { number: u64, part: u16, parts: u16, text: String },
     /// Any other type; carried so that tools can show it, never acted on.
     Other { kind: String },
 }
 
-/// A node's own word about itself (`st`).
+/// The state of a node, as sent in the `st` field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeState {
-    /// Configured, not yet heard.
+    /// The node is configured, but has sent no heartbeat yet.
     Init,
-    /// The process runs.
+    /// The daemon is running.
     Up,
-    /// It sees its cluster; resources may move.
+    /// The node knows the state of all its peers, so groups may move.
     Active,
-    /// Silent too long, or gone by its own word.
+    /// The node has timed out or has shut down.
     Dead,
     /// A ping node.
     Ping,
 }
 
 impl NodeState {
-    /// The word on the wire and in `cl_status`.
+    /// Returns the name used in messages between nodes and by `cl_status`.
     pub fn as_str(self) -> &'static str {
         match self {
             NodeState::Init => "init",
@@ -114,7 +113,8 @@ impl NodeState {
     }
 }
 
-/// Heartbeat's two halves (`rsc_hold`): the sender's own groups, and all others.
+/// A set of groups in the legacy protocol (`rsc_hold`). `Local` are those whose home is the sender, `Foreign` all
+/// others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Hold {
@@ -125,7 +125,7 @@ pub enum Hold {
 }
 
 impl Hold {
-    /// The word on the wire.
+    /// Returns the name used in the legacy protocol.
     pub fn as_str(self) -> &'static str {
         match self {
             Hold::None => "none",

@@ -1,5 +1,4 @@
-//! Names and numbers that identify things: nodes, links, groups, lives of a node.
-//! Not here: anything that decides.
+//! Identifiers of nodes, links, groups, incarnations and messages.
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -8,27 +7,28 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-/// Longest node name Heartbeat accepts; longer ones would be cut by an old peer.
+/// The longest node name that Heartbeat accepts. A legacy peer would truncate a longer one.
 pub const NODE_NAME_MAX: usize = 99;
 
-/// A node name as in `node` lines and `uname -n`: lower case, 1 to 99 bytes, no blanks or control characters. Copies share
-/// the text: names go into every message and most decisions, where they are compared again and again.
+/// A node name as in `node` lines and `uname -n`: lower case, 1 to 99 bytes, no blanks or control characters.
+///
+/// Cloning and comparing are cheap, because names occur in every message and most decisions.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct NodeName {
-    /// Its first eight bytes as a number that is ordered as they are; zeros behind a shorter one, which no name holds.
+    /// The first eight bytes as a big-endian number, padded with zeros, for fast comparison.
     head: u64,
     text: Arc<str>,
 }
 
-/// Why a text is no node name.
+/// The reason why a string is not a valid node name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameError {
-    /// Nothing there.
+    /// The name is empty.
     Empty,
     /// Longer than [`NODE_NAME_MAX`] bytes.
     TooLong,
-    /// Holds a byte outside `a-z 0-9 . _ -` after lower-casing.
+    /// Contains a byte outside `a-z 0-9 . _ -` after conversion to lower case.
     BadByte(u8),
 }
 
@@ -38,7 +38,7 @@ impl fmt::Display for NameError {
             NameError::Empty => f.write_str("the name is empty"),
             NameError::TooLong => write!(f, "the name is longer than {NODE_NAME_MAX} bytes"),
             NameError::BadByte(b) => {
-                write!(f, "the name holds {:?}; letters, digits, '.', '_' and '-' are allowed", char::from(*b))
+                write!(f, "the name contains {:?}; only letters, digits, '.', '_' and '-' are allowed", char::from(*b))
             }
         }
     }
@@ -47,11 +47,11 @@ impl fmt::Display for NameError {
 impl std::error::Error for NameError {}
 
 impl NodeName {
-    /// Lower-cases and checks.
+    /// Converts a name to lower case and validates it.
     ///
     /// # Errors
-    /// [`NameError`] names the first rule broken. A strict alphabet is the point: node names come from the wire
-    /// and end in logs, file names and environments of scripts.
+    /// Returns the first rule that the name breaks. The alphabet is strict because names arrive from the network, and
+    /// end up in logs, file names and the environment of scripts.
     pub fn new(text: &str) -> Result<Self, NameError> {
         if text.is_empty() {
             return Err(NameError::Empty);
@@ -59,7 +59,7 @@ impl NodeName {
         if text.len() > NODE_NAME_MAX {
             return Err(NameError::TooLong);
         }
-        // Most names come from the wire, in lower case already.
+        // Avoid an allocation: most names arrive from the network already in lower case.
         let upper = text.bytes().any(|b| b.is_ascii_uppercase());
         let lower = if upper { Cow::Owned(text.to_ascii_lowercase()) } else { Cow::Borrowed(text) };
         match lower.bytes().find(|b| !matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-')) {
@@ -86,7 +86,7 @@ impl NodeName {
 impl Ord for NodeName {
     fn cmp(&self, other: &Self) -> Ordering {
         match self.head.cmp(&other.head) {
-            // A zero at the end: that was all of both.
+            // If `head` ends in padding, both names fit into it and are equal.
             Ordering::Equal if self.head & 0xff == 0 || Arc::ptr_eq(&self.text, &other.text) => Ordering::Equal,
             Ordering::Equal => self.text.cmp(&other.text),
             order => order,
@@ -140,8 +140,8 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// A link (Heartbeat's word for a medium of this node): `eth0`, `/dev/ttyS0`. Copies share the text: one comes with each
-/// frame.
+/// The name of a heartbeat link, such as `eth0` or `/dev/ttyS0`. Cloning is cheap, because each received frame carries
+/// one.
 #[derive(Debug, Clone, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct LinkName(pub Arc<str>);
@@ -176,15 +176,15 @@ impl fmt::Display for LinkName {
     }
 }
 
-/// A resource group on the wire: a 32-bit digest of its key (the first resource word of its line),
-/// because the key itself may be long and a serial line has no room to spare.
+/// Identifies a group in heartbeats: a 32-bit digest of its key, which is the first resource on its haresources line.
+/// The key itself may be too long for a serial link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GroupId(pub u32);
 
 impl GroupId {
-    /// FNV-1a over the key. Both nodes compute it from their own haresources; two keys of one file with the
-    /// same digest are refused when the files are read.
+    /// Hashes the key with FNV-1a. Each node computes this from its own haresources; collisions are rejected when the
+    /// configuration is read.
     pub fn of_key(key: &str) -> GroupId {
         let mut hash: u32 = 0x811c_9dc5;
         for byte in key.bytes() {
@@ -230,12 +230,12 @@ impl fmt::Display for Uuid {
     }
 }
 
-/// Which life of a node this is; grows with every start.
+/// Identifies an incarnation of a node, that is, one run of its daemon. Increases with every start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Generation(pub u64);
 
-/// Number of a sequenced message within one life; starts at 1.
+/// The sequence number of a message within one incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Sequence(pub u64);

@@ -1,5 +1,4 @@
-//! This node itself: its life, its voice, its media.
-//! Not here: the others (peer.rs), what runs here (group.rs).
+//! The local node: its incarnation, links, outgoing heartbeats and operator commands.
 
 pub(crate) mod asks;
 mod cables;

@@ -1,6 +1,7 @@
-//! What people want to know and no decision needs: since when a group runs or is down, what it waits for, which version and keys a peer has.
-//! The observer reads the cluster and stands outside it, so a recording plays the same without it.
-//! Not here: the periods of one group (track.rs), the spelling of remarks (systole-wire).
+//! Collects information for operators that no decision depends on: uptime and downtime of groups, what a start waits
+//! for, and the versions and keys of peers.
+//!
+//! The observer only reads the cluster, so a recording replays identically without it.
 
 mod network;
 mod quorum;
@@ -21,50 +22,52 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use track::{End, Track};
 
-/// Most periods in one beat. A serial link has to carry them, so more groups take turns.
+/// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups are sent in
+/// rotation.
 pub const PERIODS_MAX: usize = 8;
-/// A peer that may lack the periods is told each of them this often, because beats get lost.
+/// The number of times that each period is sent to a peer that may lack it, because heartbeats can be lost.
 const REPEATS: usize = 3;
-/// Otherwise they are told once in this time.
+/// The interval at which the periods are sent when nothing has changed.
 const ROUND: Duration = Duration::from_secs(10);
 
-/// What some beats carry for the observer of the other node.
+/// Extra data that some heartbeats carry for the peer's observer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Remarks {
-    /// Of the sender's program.
+    /// The sender's software version.
     pub version: String,
     pub keys: Option<KeyUse>,
-    /// Of groups that the sender serves, or that are down.
+    /// The uptime of the groups that the sender runs, and the downtime of those that are down.
     pub periods: Vec<(GroupId, Period)>,
 }
 
-/// The periods at one moment, for the next daemon on this machine. A boot makes them void.
+/// A snapshot of all uptime periods, saved for the next daemon on this host. A reboot invalidates it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Periods {
     at: Moment,
     groups: Vec<(GroupId, Period)>,
 }
 
+/// Follows a cluster, and adds uptimes, peer versions and safeguard checks to its status.
 #[derive(Debug)]
 pub struct Observer {
     version: String,
     keys: Option<KeyUse>,
-    /// In the order of the cluster's groups.
+    /// One uptime tracker per group, in the order of the cluster's groups.
     tracks: Vec<Track>,
-    /// Each holds for one life of a peer: the next one may be an older program.
+    /// Each peer's version and keys. Valid for one incarnation only, as the peer may be downgraded.
     told: BTreeMap<NodeName, Told>,
-    /// The lives of the peers that hear us.
+    /// The generation of each peer that has acknowledged our heartbeats.
     listeners: Vec<Option<Generation>>,
-    /// How many of the next beats carry remarks, and whose turn it is.
+    /// The number of upcoming heartbeats that must carry remarks. `turn` selects their groups.
     owed: usize,
     turn: usize,
     next_round: Moment,
     quorum: quorum::Notifier,
-    /// For each group with a replica, by its index.
+    /// One notifier per replicated group, with the group's index.
     replicas: Vec<(usize, quorum::Notifier)>,
 }
 
-/// What one life of a peer has said of itself.
+/// The version and keys that one incarnation of a peer has reported.
 #[derive(Debug)]
 struct Told {
     life: Option<Generation>,
@@ -73,6 +76,7 @@ struct Told {
 }
 
 impl Observer {
+    /// Creates an observer of `cluster`. `version` is the software version to report to peers.
     pub fn new(cluster: &Cluster, version: &str) -> Observer {
         Observer {
             version: version.to_owned(),
@@ -91,7 +95,7 @@ impl Observer {
         }
     }
 
-    /// To be called after every input.
+    /// Updates the observer. Call this after every input.
     pub fn observe(&mut self, cluster: &Cluster) {
         let mut kept = false;
         for (index, track) in self.tracks.iter_mut().enumerate() {
@@ -104,7 +108,8 @@ impl Observer {
         }
     }
 
-    /// The keys of this node. The others wait for this word during a change of keys, so it goes with the next beats.
+    /// Sets this node's keys. Peers wait for this report during a key rotation, so it goes out with the next
+    /// heartbeats.
     pub fn use_keys(&mut self, keys: KeyUse) {
         self.keys = Some(keys);
         self.owed = self.owed.max(REPEATS);
@@ -114,7 +119,7 @@ impl Observer {
         self.tracks.len().div_ceil(PERIODS_MAX).max(1)
     }
 
-    /// What the beat that is about to leave shall carry.
+    /// Returns the remarks to attach to the outgoing heartbeat, if any are due.
     pub fn remarks(&mut self, cluster: &Cluster) -> Option<Remarks> {
         if self.owed == 0 && self.next_round <= cluster.clock.now {
             self.owed = self.beats_of_a_round();
@@ -126,14 +131,14 @@ impl Observer {
         Some(Remarks { version: self.version.clone(), keys: self.keys, periods })
     }
 
-    /// All periods except those of groups that a peer serves: it knows them better.
+    /// Returns all periods except those of groups that run on a peer, which has better data for them.
     fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, Period)> {
         let all = cluster.groups.iter().zip(&self.tracks);
         let all = all.filter_map(|(group, track)| Some((group.settings.id, track.period(cluster.clock.now)?)));
         all.filter(|(_, period)| period.on.as_ref().is_none_or(|on| *on == cluster.settings.me))
     }
 
-    /// Takes the remarks of a beat that the cluster has just heard, unless it did not believe that beat.
+    /// Processes the remarks of a received heartbeat, if the cluster has accepted that heartbeat.
     pub fn hear(&mut self, cluster: &Cluster, beat: &Message, remarks: Remarks) {
         let believed = |peer: &Peer| {
             peer.is_alive() && peer.life.generation == beat.generation && Some(peer.life.beat_number) == beat.sequence
@@ -150,18 +155,18 @@ impl Observer {
         }
     }
 
-    /// What the next daemon should know, if that has changed since the last call.
+    /// Returns the periods to save for the next daemon, if they have changed since the last call.
     pub fn changed(&mut self, cluster: &Cluster) -> Option<Periods> {
         let changed = self.tracks.iter_mut().fold(false, |any, track| any | track.take_change());
         changed.then(|| Periods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
     }
 
-    /// The event for people if the quorum has stopped working, or works again. Cheap enough to be called after every input.
+    /// Returns an event if the quorum has failed or recovered. Cheap enough to call after every input.
     pub fn changed_quorum(&mut self, cluster: &Cluster) -> Option<Event> {
         self.quorum.changed(cluster, || cluster.quorum_check()).map(|check| Event::Safeguard { check })
     }
 
-    /// The event for people if a replica script reports a lasting problem, or its end.
+    /// Returns an event if a replica script reports a lasting problem, or its end.
     pub fn changed_replica(&mut self, cluster: &Cluster) -> Option<Event> {
         let mut notifiers = self.replicas.iter_mut();
         let check = notifiers
@@ -169,9 +174,12 @@ impl Observer {
         Some(Event::Safeguard { check })
     }
 
-    /// Takes what the previous daemon knew. It counts only before hands has looked at the groups.
+    /// Restores the periods that the previous daemon saved. Has no effect on groups that were already inspected.
     pub fn recall(&mut self, cluster: &Cluster, Periods { at, groups }: Periods) {
-        for (group, period) in groups.into_iter().filter(|_| at <= cluster.life.started) {
+        if at > cluster.life.started {
+            return;
+        }
+        for (group, period) in groups {
             let unlooked = |index: &usize| matches!(cluster.groups[*index].state, State::Unlooked);
             if let Some(index) = cluster.index_of(group).filter(unlooked) {
                 self.tracks[index].recall(period, at);
@@ -179,20 +187,20 @@ impl Observer {
         }
     }
 
-    /// Adds what it knows to the status that the cluster has just given.
+    /// Adds the observer's data to a status that the cluster has just produced.
     pub fn complete(&self, cluster: &Cluster, status: &mut Status) {
         for (index, (group, track)) in status.groups.iter_mut().zip(&self.tracks).enumerate() {
             group.starting.extend(track.on_trial().cloned());
             let fits = |period: &Period| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
             group.period = track.period(cluster.clock.now).filter(fits);
-            group.waits = wait(cluster, index).filter(|_| group.owners.is_empty());
+            group.waits = if group.owners.is_empty() { wait(cluster, index) } else { None };
             group.partition = quorum::partition(cluster, index, group.owners.is_empty());
             group.network = network::status(cluster, index);
             let allowed = &cluster.groups[index].settings.nodes;
             if allowed.len() < cluster.settings.nodes.len() {
                 group.only_on.clone_from(allowed);
             }
-            // A group that runs beyond a partition is not down.
+            // A group that runs on the other side of a partition has no downtime.
             group.period.take_if(|_| matches!(group.partition, Some(Partition::RunsOn { .. })));
             group.failure = cluster.groups[index].failures.failed.as_ref().map(|failed| failed.why.clone());
             if let Some(copy) = &mut group.copy {
@@ -214,7 +222,7 @@ impl Observer {
     }
 }
 
-/// Brings the track of a group up to date. True when the group turns out to run although no start was seen.
+/// Updates a group's uptime tracker. Returns true if the group is found running although no start was observed.
 fn follow(track: &mut Track, cluster: &Cluster, index: usize) -> bool {
     let (group, me, now) = (&cluster.groups[index], &cluster.settings.me, cluster.clock.now);
     let id = group.settings.id;
@@ -245,7 +253,7 @@ fn follow(track: &mut Track, cluster: &Cluster, index: usize) -> bool {
     false
 }
 
-/// What keeps this node from starting a group, if time alone ends it.
+/// Returns what delays the start of a group, if only a timer has to expire.
 fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
     let group = &cluster.groups[index];
     let left_ms = |until: Moment| Some(ms(until.since(cluster.clock.now))).filter(|left| *left > 0);

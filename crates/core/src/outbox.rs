@@ -1,5 +1,4 @@
-//! What the core wants, until it leaves: the guard looks at each before that.
-//! Not here: wanting.
+//! The queue of outputs. The guard checks each one before it leaves the core.
 
 use crate::guard::{Broken, Guard};
 use crate::output::{Event, Output};
@@ -32,7 +31,7 @@ impl Outbox {
         }
     }
 
-    /// The next one that may leave.
+    /// Returns the next output that the guard allows.
     pub(crate) fn next(&mut self, now: Moment) -> Option<Output> {
         while let Some(output) = self.waiting.pop_front() {
             let Some(broken) = self.guard.look(&output) else { return Some(output) };

@@ -1,7 +1,7 @@
-//! Everything the core can want. Heart carries it out; the core never asks twice whether it happened.
-//! Not here: log texts (systole, hands/log).
+//! The outputs of the core: actions for the heart process to execute, and events to report.
 
 use crate::beat::Pause;
+use crate::cause::GroupCause;
 use crate::fastdead::Observed;
 use crate::input::{Answer, AskId, Refusal};
 use crate::job::Job;
@@ -15,21 +15,21 @@ use crate::vote::{Agreed, Rule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// One thing to do. Can be written as one JSON line.
+/// One action that the core requests. Serialises to one JSON line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {
-    /// Send on all open media.
+    /// Send the message on all open links.
     Say(Message),
-    /// Have hands do it.
+    /// Pass the job to the hands process.
     Do(Job),
-    /// For the log, the history and the alerts.
+    /// Report the event to the log, the history and the notifications.
     Tell(Event),
-    /// The answer to a question.
+    /// Respond to a request.
     Answer { id: AskId, answer: Answer },
-    /// Keep this generation on disk before the next start; the core already uses it.
+    /// Persist this generation for the next start. The core already uses it.
     Remember { generation: Generation },
-    /// Keep on disk how far this peer was heard, so that an earlier recording is refused after a restart; and which groups it
-    /// could not stop by then, so that nobody takes them for its silence.
+    /// Persist the last message received from a peer, so that replays are rejected after a restart. Also persist the
+    /// groups that it failed to stop, so that they stay blocked if it goes silent.
     RememberPeer {
         node: NodeName,
         generation: Generation,
@@ -37,36 +37,37 @@ pub enum Output {
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         unstopped: BTreeSet<GroupId>,
     },
-    /// Keep on disk, by days, how long that peer's silences were since the last such word; [`Input::Gaps`] follows.
+    /// Add the peer's heartbeat gaps since the last report to the persisted daily statistics. [`Input::Gaps`] follows.
     ///
     /// [`Input::Gaps`]: crate::Input::Gaps
     RememberGaps { node: NodeName, observed: Observed },
-    /// Keep on disk what is known of a maintenance; [`Input::Paused`] says it at the next start.
+    /// Persist the maintenance record. [`Input::Paused`] restores it at the next start.
     ///
     /// [`Input::Paused`]: crate::Input::Paused
     RememberPause { pause: Pause },
-    /// Keep this on disk, and say [`Input::RuleWritten`](crate::Input::RuleWritten) when it is there.
+    /// Persist the quorum rule, then confirm with [`Input::RuleWritten`](crate::Input::RuleWritten).
     RememberRule { agreed: Agreed },
-    /// Keep these on disk in place of all others; [`Input::RightsWritten`](crate::Input::RightsWritten) when they are there.
+    /// Replace all persisted write grants, then confirm with [`Input::RightsWritten`](crate::Input::RightsWritten).
     RememberRights { records: Vec<(GroupId, Record)> },
-    /// Have hands make this of the copy of a group; [`Input::Sighted`](crate::Input::Sighted) follows.
+    /// Put a group's replica into this role. [`Input::Sighted`](crate::Input::Sighted) reports the result.
     Steer { group: GroupId, steer: Steer },
-    /// Take the addresses of these groups off, and leave the rest running. Those that were named before, and are still held, come
-    /// back.
+    /// Remove the addresses of these groups, but leave their services running. Restore the addresses of running groups
+    /// that are no longer listed.
     Withhold { groups: Vec<GroupId> },
-    /// Everything is released and said; the process may end.
+    /// The shutdown is complete, and the process may exit.
     Exit,
-    /// The process may end and leaves everything running for the next one: the addresses of what it is entitled to stay for
-    /// `lifetime_s` from that moment, and no longer.
+    /// Exit and leave the services running for the next daemon. The service addresses expire `lifetime_s` after
+    /// `since`.
     Restart { since: Moment, lifetime_s: u32 },
-    /// Nothing more to do before this moment unless something happens.
+    /// There is nothing more to do before this time, unless an input arrives.
     SleepUntil(Moment),
-    /// Have hands ask other machines. Recordings spell a question by its own name.
+    /// Send a probe or request to another host. Serialised under the name of the inner variant.
     #[serde(untagged)]
     Question(Question),
 }
 
-/// Something worth telling people. Fields are facts; the sentence is made where it is shown.
+/// An event for the log, the history and the notifications. The code that displays it builds the message from its
+/// fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", tag = "event")]
 pub enum Event {
@@ -74,54 +75,54 @@ pub enum Event {
     LocalState {
         state: NodeState,
     },
-    /// A peer says a new status.
+    /// A peer reports a new state.
     PeerState {
         node: NodeName,
         state: NodeState,
     },
-    /// A peer is dead by our verdict; `silent_ms` of merged silence.
+    /// This node has declared a peer dead, after `silent_ms` without a heartbeat on any link.
     PeerDead {
         node: NodeName,
         silent_ms: u64,
     },
-    /// A peer said goodbye.
+    /// A peer has announced its shutdown.
     PeerLeft {
         node: NodeName,
     },
-    /// A peer began a new life.
+    /// A peer's daemon has restarted.
     PeerRestarted {
         node: NodeName,
         generation: Generation,
     },
-    /// A peer that we held for dead, or that held us for dead, is heard again in the same life.
+    /// A peer is back after a partition, without having restarted.
     PeerReturned {
         node: NodeName,
     },
-    /// A watched host outside the cluster does not answer any more.
+    /// A ping node has stopped answering.
     PingDead {
         node: NodeName,
     },
-    /// Silence beyond warntime, told when the beat finally came.
+    /// A heartbeat has arrived later than warntime.
     LateBeat {
         node: NodeName,
         interval_ms: u64,
     },
-    /// Frames of a peer arrive and are refused; it counts as alive where nothing better is known.
+    /// A peer's frames are being rejected. The peer is presumed to be alive.
     PeerRefused {
         node: NodeName,
         link: LinkName,
         why: Refusal,
     },
-    /// A peer that is heard does not hear us, for longer than a beat may be on its way; or it does again.
+    /// A live peer has stopped receiving our heartbeats or, if `deaf` is false, receives them again.
     PeerDeaf {
         node: NodeName,
         deaf: bool,
     },
-    /// A peer's files differ from ours.
+    /// A peer's configuration differs from ours.
     ConfigurationDiffers {
         node: NodeName,
     },
-    /// A frame of an older life of a peer was refused.
+    /// A frame from an earlier incarnation of a peer was rejected.
     OldGeneration {
         node: NodeName,
         heard: Generation,
@@ -131,26 +132,26 @@ pub enum Event {
     UnknownNode {
         node: NodeName,
     },
-    /// A peer knew a newer life of ours than we did (lost state, wrong clock); we jumped past it.
+    /// This node has raised its generation, because a peer had seen a higher one (lost state or a wrong clock).
     GenerationRaised {
         generation: Generation,
     },
-    /// Messages of an old peer did not come; they are asked for. First and last missing number.
+    /// The messages `first` to `last` of a legacy peer are missing, and are requested again.
     PacketsLost {
         node: NodeName,
         first: Sequence,
         last: Sequence,
     },
-    /// All that was asked for has come, or was given up.
+    /// All missing messages of a legacy peer have arrived or were given up.
     PacketsComplete {
         node: NodeName,
     },
-    /// A message of an old peer is lost for good.
+    /// A message of a legacy peer is permanently lost.
     PacketGone {
         node: NodeName,
         sequence: Sequence,
     },
-    /// A link of ours towards a peer.
+    /// A peer's heartbeats have started to arrive on a link.
     LinkUp {
         node: NodeName,
         link: LinkName,
@@ -159,7 +160,7 @@ pub enum Event {
         node: NodeName,
         link: LinkName,
     },
-    /// A medium of ours.
+    /// A local link was opened.
     MediumOpen {
         link: LinkName,
     },
@@ -171,28 +172,30 @@ pub enum Event {
         interface: String,
         carrier: bool,
     },
-    /// This process did not run.
+    /// This process did not run for `for_ms`.
     Stalled {
         for_ms: u64,
     },
     HandsDown,
     HandsUp,
-    /// Our hold on a group changed; the decision record of it.
+    /// The state of a group on this node has changed. `why` is a message that gives the reason.
     Group {
         group: GroupId,
         key: String,
         change: GroupChange,
         why: String,
+        /// Present when the event announces a decision to take the group or to give it up.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        cause: Option<GroupCause>,
     },
-    /// A step of Heartbeat's three-phase standby; `hold` in the words of `from`.
+    /// A step of legacy Heartbeat's three-phase switchover. `hold` is relative to the node `from`.
     Standby {
         from: NodeName,
         to: NodeName,
         hold: Hold,
         step: StandbyStep,
     },
-    /// A node has gone down again and again while it held a group: it has to be up for `for_ms`
-    /// before the group goes back to it.
+    /// A node has crashed repeatedly while running a group. It must stay up for `for_ms` before the group fails back.
     HeldDown {
         group: GroupId,
         key: String,
@@ -200,58 +203,60 @@ pub enum Event {
         crashes: u32,
         for_ms: u64,
     },
-    /// Two nodes held a group at once.
+    /// Split brain: this node and `node` ran the group at the same time.
     BothHold {
         group: GroupId,
         key: String,
         node: NodeName,
         we_keep: bool,
     },
-    /// What the wire said where nothing else tells of it; `held`: while this node had the group, or was taking it.
+    /// An ARP probe result that no other event reports. `held` means that the group was starting or running here.
     Wire {
         group: GroupId,
         key: String,
         wire: Wire,
         held: bool,
     },
-    /// Another machine answers for an address that this node holds, or says that it has it; `over`: it has not for some time.
-    /// Told by hands, which listens; nothing follows from it in the core.
+    /// Another host answers for, or announces, a service address of this node. `over` means that it has stopped. The
+    /// hands process reports this; the core does not act on it.
     AlsoAnswers {
         address: String,
-        /// Its hardware address, for people.
+        /// The MAC address of the other host.
         by: String,
         over: bool,
     },
-    /// A machine on the wire answers for addresses that nobody has (proxy ARP), so its answers prove nothing.
+    /// A host answers for unused addresses (proxy ARP), so its replies to ARP probes prove nothing.
     AnswersForAll {
         interface: String,
         by: String,
     },
-    /// The core was about to break one of its own assertions. What was to be started or said then is held back.
+    /// The guard has caught the core violating an assertion. An unsafe start or message was dropped.
     AssertionFailed {
         rule: Assertion,
         what: String,
     },
-    /// This node ends and is back within `within_ms`; its addresses stay for `lifetime_s` meanwhile.
+    /// This daemon exits and will be back within `within_ms`. Its service addresses stay up for `lifetime_s`.
     RestartBegun {
         within_ms: u64,
         lifetime_s: u32,
     },
-    /// A peer says that it ends and is back within `within_ms`, and this node waits for it; nothing: it has taken that back.
+    /// A peer announces a restart, and this node waits up to `within_ms` for it. `None` means that the restart was
+    /// cancelled.
     PeerRestarting {
         node: NodeName,
         within_ms: Option<u64>,
     },
-    /// Nothing of these groups (their keys; none: all) is touched for `left_ms`, because of `why`.
+    /// Maintenance has begun, changed or ended. `groups` lists keys, and empty means all groups. `why` is the
+    /// operator's reason.
     Maintenance {
         step: MaintenanceStep,
         left_ms: u64,
         groups: Vec<String>,
         why: String,
-        /// Another node tells people of it.
+        /// Another node sends the notification.
         elsewhere: bool,
     },
-    /// The third voice counts from now on, or no longer.
+    /// The quorum has come into force, or is no longer in force.
     Rule {
         rule: Rule,
         why: String,
@@ -261,20 +266,21 @@ pub enum Event {
         from: u64,
         to: u64,
     },
-    /// A safeguard has stopped working, or works again. Told by the observer.
+    /// A safeguard has failed or recovered. The observer reports this.
     Safeguard {
         check: Check,
     },
-    /// No other voice answers, so the addresses are off; `over`: one has answered, and they are back.
+    /// This node has lost quorum and removed its service addresses. `over` means that both are back.
     StandsBack {
         over: bool,
     },
-    /// The addresses of a group are off until the peer confirms that it has not taken over; `over`: they are back.
+    /// A group's addresses are removed until the peer confirms that it has not taken over. `over` means that they are
+    /// restored.
     Suspended {
         key: String,
         over: bool,
     },
-    /// The copy of a group here, beside that of `node`; `number` is that of the line.
+    /// The replication of a group between this node and `node` has changed. `number` is the term of the write grant.
     Copy {
         group: GroupId,
         key: String,
@@ -286,62 +292,62 @@ pub enum Event {
         node: NodeName,
         step: FenceStep,
     },
-    /// Shutdown asked for, and done.
+    /// A shutdown was requested.
     ShutdownBegun,
     ShutdownDone,
-    /// The end, but these groups, by their keys, could not be stopped: something of them is left here.
+    /// The daemon exits, but the groups with these keys failed to stop and may still be running.
     ShutdownIncomplete {
         left: Vec<String>,
     },
 }
 
-/// What happened to a group here.
+/// A change of a group's state on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupChange {
-    /// We start it.
+    /// The group is being started.
     Acquiring,
-    /// It runs here.
+    /// The group has started.
     Acquired,
-    /// It ran here before this daemon did, and stays.
+    /// The group was already running when this daemon started, and is adopted.
     Kept,
-    /// We stop it.
+    /// The group is being stopped.
     Releasing,
-    /// Nothing of it runs here any more.
+    /// The group has stopped.
     Released,
-    /// Something of it failed here while it ran, and is started again.
+    /// A running resource has failed, and is being restarted.
     Restarting,
-    /// Its warm services run here: this node may take it.
+    /// The warm services are running, so this node can take the group.
     Ready,
-    /// This node does not hold it, and cannot take it for now.
+    /// This standby cannot take the group at present.
     Unfit,
-    /// Something of it failed here, and is left as it is because of maintenance.
+    /// A resource has failed, and is not restarted because of maintenance.
     LeftFailed,
-    /// It failed here some time ago, and may be tried here again.
+    /// The ban after a failure is lifted, so the group may run here again.
     Retried,
-    /// It could not be started here.
+    /// The group failed to start.
     Failed,
-    /// It could not be stopped here.
+    /// The group failed to stop.
     Blocked,
-    /// Nobody may run it now.
+    /// The group should be started, but this node cannot or must not start it.
     Refused,
 }
 
-/// What happened to a copy here.
+/// A change of a group's replication, as seen by this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CopyChange {
-    /// It has just become the writer, and confirms alone until the other one follows.
+    /// This node has just become the primary, and runs standalone until the replica connects.
     Began,
-    /// It has lost the other one, and confirms alone.
+    /// The primary has lost its replica, and runs standalone.
     Alone,
-    /// The other one has caught up.
+    /// The replica is in sync.
     Complete,
-    /// The other node has seized the right that this one had.
+    /// The peer has taken this node's write grant by force.
     Overridden,
 }
 
-/// How far the switching off of a node is.
+/// The progress of fencing a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FenceStep {
@@ -350,45 +356,45 @@ pub enum FenceStep {
     Failed { why: String },
 }
 
-/// How far a maintenance is.
+/// The progress of a maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaintenanceStep {
-    /// It was switched on, or given another end.
+    /// Maintenance was switched on, or its end time has changed.
     Begun,
     EndsSoon,
     Ended,
-    /// This node ends meanwhile, and leaves everything running for its next start.
+    /// This daemon exits during maintenance, and leaves its services running.
     Leaves,
 }
 
-/// How far a handover to or from a Heartbeat has come.
+/// The progress of a switchover to or from a legacy peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StandbyStep {
-    /// `from` wants to give.
+    /// The node `from` offers its groups.
     Asked,
-    /// `to` is ready to take.
+    /// The node `to` has agreed to take the groups.
     Agreed,
-    /// `from` has released everything; `to`, this node, acquires.
+    /// The peer has released the groups, and this node starts them.
     Acquiring,
-    /// This node has acquired it.
+    /// This node has started the groups.
     Acquired,
-    /// The other node has acquired it.
+    /// The peer has started the groups.
     Completed,
-    /// Nobody answered; nothing changes.
+    /// The request timed out, and nothing has changed.
     NoReply,
 }
 
-/// What must hold whatever the deciding code does.
+/// The invariants that the guard enforces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Assertion {
-    /// No start against a peer that was heard within a dead time and claims the group.
+    /// No group is started while a peer has claimed it within the last deadtime.
     S4,
-    /// No start before everything that was to be stopped first is stopped, and we know it.
+    /// No group is started before its previous stop is known to be complete.
     S7,
-    /// What this node says has ever higher numbers; what is said again is said as it was.
+    /// Sequence numbers only increase, and a retransmission equals the original.
     S11,
-    /// Nothing is acted on twice, and nothing that was overtaken.
+    /// Duplicate and outdated messages have no effect.
     S12,
 }

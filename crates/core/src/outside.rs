@@ -1,28 +1,27 @@
-//! What a serial cable says of the other machine, and what an application says of its leader.
-//! Not here: what follows (node/cables.rs, group/lead.rs).
+//! External signals: the peer's power state from a serial cable, and an application's leader state.
 
 use serde::{Deserialize, Serialize};
 
-/// What a serial cable says of the power of the machine at its other end.
+/// The power state of the peer, read from the control lines of a serial cable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Power {
-    /// This cable does not report it.
+    /// The cable does not carry the power signal.
     Unreported,
     On,
-    /// The signal fell: the machine has no power, or the cable is gone.
+    /// The signal has dropped: the peer has lost power, or the cable is unplugged.
     Lost,
 }
 
-/// Does this node lead, for a group that follows a leader?
+/// The result of the leader check, for a group that follows a leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Lead {
-    /// A clear yes.
+    /// This node is the leader.
     Here,
-    /// A clear no.
+    /// This node is not the leader.
     NotHere,
-    /// Nobody answers, or nobody was asked yet: that says nothing.
+    /// The check got no clear response, or has not run yet.
     #[default]
     Unclear,
 }

@@ -1,5 +1,4 @@
 //! Evidence that the next failover will work: one type of check for every safeguard (decision 44).
-//! Not here: gathering it (voices/report.rs; systole, hands/fence, hands/readiness), the protection level that follows (level.rs).
 
 pub mod service;
 pub mod standby;
@@ -11,10 +10,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
     pub safeguard: Safeguard,
-    /// How a sentence calls it: `the witness pi`, `the fence of beta`.
+    /// The safeguard's name in messages and metric labels, such as `the witness pi`.
     pub subject: String,
     pub result: Health,
-    /// The cause and the fix. For a healthy safeguard, the part of it that could not be verified, or nothing.
+    /// The cause and the fix. For a healthy safeguard, the part that could not be verified, if any.
     pub reason: Option<String>,
     /// The age of the newest evidence, if there is any.
     pub age_ms: Option<u64>,
@@ -57,8 +56,19 @@ pub enum SwitchTest {
     Failed(String),
 }
 
+/// The result of the last status request to a fence device.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FencePoll {
+    /// The device has not yet reported that the node is powered on.
+    Pending,
+    /// The device reported `age_ms` ago that the node is powered on.
+    Answered { age_ms: u64 },
+    /// The request failed.
+    Failed { why: String },
+}
+
 impl Safeguard {
-    /// Its name in metrics.
+    /// Returns the name used in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Safeguard::Quorum => "quorum",
@@ -72,7 +82,7 @@ impl Safeguard {
 }
 
 impl Health {
-    /// Its name in `status`.
+    /// Returns the name used in `status`.
     pub fn as_str(self) -> &'static str {
         match self {
             Health::Healthy => "healthy",
@@ -83,31 +93,42 @@ impl Health {
 }
 
 impl SwitchTest {
-    /// The reason why the device must not be believed when it says that a node is off.
+    /// Returns the message for a failed test. Such a device is not trusted to report that a node is powered off.
     pub fn failure(&self) -> Option<String> {
         let SwitchTest::Failed(why) = self else { return None };
-        Some(format!("it failed its last test ({why}), and is not used until it passes one"))
+        Some(format!("the device failed its last test ({why}) and is not used until it passes one"))
     }
 
-    /// Does the device count for the protection level?
+    /// Returns whether the device has passed its test, and so counts for the protection level.
     pub fn is_passed(&self) -> bool {
         *self == SwitchTest::Passed
     }
 }
 
 impl Check {
-    /// The check of a fence for `node`. `poll` is the result of the last status request to the device, with its age if it was good.
-    pub fn of_fence(subject: String, node: &NodeName, test: &SwitchTest, poll: Result<Option<u64>, String>) -> Check {
-        let age_ms = poll.as_ref().ok().copied().flatten();
-        let (result, reason) = match (test.failure().or(poll.err()), age_ms) {
-            (Some(why), _) => (Health::Failed, Some(format!("{why}. Try it: systole fence test {node}"))),
-            (None, None) => (Health::Unknown, Some(format!("it has not yet reported that {node} is on"))),
+    /// Builds the check of the fence device for `node` from its last test and its last status request.
+    pub fn of_fence(subject: String, node: &NodeName, test: &SwitchTest, poll: FencePoll) -> Check {
+        let (age_ms, poll_error) = match poll {
+            FencePoll::Pending => (None, None),
+            FencePoll::Answered { age_ms } => (Some(age_ms), None),
+            FencePoll::Failed { why } => (None, Some(why)),
+        };
+        let (result, reason) = match (test.failure().or(poll_error), age_ms) {
+            (Some(why), _) => {
+                (Health::Failed, Some(format!("{why}. To test the device, run: systole fence test {node}")))
+            }
+            (None, None) => {
+                (Health::Unknown, Some(format!("the device has not yet reported that {node} is powered on")))
+            }
             (None, Some(_)) if test.is_passed() => (Health::Healthy, None),
-            (None, Some(_)) => (Health::Healthy, Some(format!("it has never switched: systole fence test {node}"))),
+            (None, Some(_)) => {
+                (Health::Healthy, Some(format!("the device has never been tested; run: systole fence test {node}")))
+            }
         };
         Check { safeguard: Safeguard::Fence, subject, result, reason, age_ms }
     }
 
+    /// Returns whether the safeguard is known to work.
     pub fn is_healthy(&self) -> bool {
         self.result == Health::Healthy
     }

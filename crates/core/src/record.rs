@@ -1,54 +1,54 @@
-//! The recording of a node: what its core was told and what it wanted, in lines that can be played again.
-//! Here are the lines. Not here: files (systole, hands/record.rs) and reading them back (systole-recording).
+//! The entries of a recording: the inputs and outputs of a node's core. See systole-recording for the replay.
 
 use crate::cluster::Cluster;
 use crate::input::Input;
+use crate::names::GroupId;
 use crate::node::Identity;
 use crate::output::Output;
 use crate::settings::Settings;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
-/// Version of these lines.
+/// The version of the recording format.
 pub const FORMAT: u32 = 2;
-/// More outputs than this for one input are a circle.
+/// Maximum number of outputs for one input. More would mean an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 
-/// One line of a recording. A file is one `Head`, then turns; nothing is left out between them.
+/// One line of a recording. A file consists of one `Head`, followed by consecutive turns.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Entry {
     Head(Box<Head>),
     Turn(Turn),
-    /// The recording ends here although the node may have run on; `why` is for people.
+    /// Recording stopped here, although the node may have kept running. `why` is a message for the reader.
     End {
         why: String,
     },
 }
 
-/// What is needed to play what follows.
+/// The header of a recording, with the initial state for a replay.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Head {
     /// [`FORMAT`] of the writer.
     pub format: u32,
-    /// Version of the program; another one may decide otherwise.
+    /// The version of the program that wrote the recording. Other versions may make different decisions.
     pub program: String,
-    /// Wall clock in milliseconds since 1970, for people.
+    /// The wall-clock time in milliseconds since 1970, for information only.
     pub at_ms: u64,
     pub origin: Origin,
 }
 
-/// Where a recording begins.
+/// The initial state of a recording.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// At the start of the node.
+    /// The recording begins at the start of the daemon.
     Start { settings: Box<Settings>, identity: Identity, at: Moment },
-    /// In the middle of its life, with everything it knew; `lost` turns before this are in no file.
+    /// The recording begins with a snapshot of a running node. The `lost` turns before it were not recorded.
     Middle { lost: u64, cluster: Box<Cluster> },
 }
 
-/// One input at its moment, and all outputs until and with `SleepUntil`.
+/// One input with its time, and all resulting outputs up to and including `SleepUntil`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Turn {
     pub at: Moment,
@@ -68,8 +68,32 @@ impl Origin {
     }
 }
 
+impl Cluster {
+    /// Returns the refusals that were logged and would not be logged again, for each group the newest first.
+    pub fn logged_refusals(&self) -> Vec<(GroupId, String)> {
+        let mut refusals = Vec::new();
+        for group in &self.groups {
+            let current = group.account.refusal.as_ref();
+            let earlier = group.account.told.recent(self.clock.now).filter(|text| Some(*text) != current);
+            refusals.extend(current.into_iter().chain(earlier).map(|text| (group.settings.id, text.clone())));
+        }
+        refusals
+    }
+
+    /// Replaces the text of a logged refusal, for replaying a snapshot of a version that worded it differently.
+    pub fn reword_refusal(&mut self, group: GroupId, old: &str, new: &str) {
+        let Some(index) = self.index_of(group) else { return };
+        let account = &mut self.groups[index].account;
+        for text in account.refusal.iter_mut().chain(account.told.values_mut()) {
+            if text.as_str() == old {
+                new.clone_into(text);
+            }
+        }
+    }
+}
+
 impl Turn {
-    /// Has a core take the input and gives the turn as it went.
+    /// Feeds one input to the core and collects its outputs.
     pub fn take(cluster: &mut Cluster, at: Moment, input: Input) -> Turn {
         cluster.handle(at, input.clone());
         let mut outputs = Vec::new();

@@ -1,5 +1,4 @@
-//! What the core needs to know of the three files.
-//! Not here: reading them (systole-config); media, logs and resources, which the core never touches.
+//! The part of the configuration that the core needs. See systole-config for parsing.
 
 use crate::names::{GroupId, LinkName, NodeName};
 use crate::question::Probing;
@@ -9,7 +8,7 @@ use crate::vote::Third;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The cluster as one node is told of it.
+/// The cluster configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// This node; always one of `nodes`.
@@ -18,32 +17,33 @@ pub struct Settings {
     pub nodes: Vec<NodeName>,
     pub timing: Timing,
     pub failback: Failback,
-    /// The media of this node, in the order of ha.cf.
+    /// The links of this node, in the order of ha.cf.
     pub links: Vec<LinkName>,
     /// The groups in the order of haresources.
     pub groups: Vec<GroupSettings>,
-    /// Hosts outside the cluster that are watched (`ping`, `ping_group`), by name; none is no fault.
+    /// The names of the ping nodes (`ping`, `ping_group`). May be empty.
     pub pings: Vec<NodeName>,
-    /// While the two nodes miss each other on one network, others there are asked whom they still see (`#@ outside`).
+    /// Whether to probe neighbours while heartbeats fail on a service network (`#@ outside`).
     #[serde(default)]
     pub outside: bool,
-    /// The pulse of a holder is taken. False in recordings of versions that had none.
+    /// Whether to send host probes to the active node. False in recordings of versions without them.
     #[serde(default)]
     pub pulse: bool,
     /// The rules that keep a group on the node that served it apply (decision 45). False in recordings of versions without them.
     #[serde(default)]
     pub continuity: bool,
-    /// `deadping`: one that has not answered for this long is dead.
+    /// The time without a reply after which a ping node is dead.
     pub deadping: Duration,
-    /// Nothing in a pair without a witness, among more than three nodes, and in recordings of versions that had none.
+    /// The third voter. `None` for a pair without a witness, for more than three nodes, and in recordings of versions
+    /// without quorum.
     #[serde(default)]
     pub third: Option<Third>,
-    /// Nodes that a device can switch off (`#@ fence`).
+    /// The nodes that have a fence device (`#@ fence`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fenced: Vec<NodeName>,
     /// Digest of everything that must be equal on all nodes.
     pub digest: u32,
-    /// How version 0.2 reads the same files, if it differs.
+    /// The timing and digest that version 0.2 derives from the same configuration, if they differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former: Option<FormerReading>,
 }
@@ -57,7 +57,7 @@ pub struct FormerReading {
 }
 
 impl Settings {
-    /// Does a peer that sends this digest have the same files?
+    /// Returns whether a peer that sends this digest has the same configuration.
     pub(crate) fn matches_digest(&self, digest: u32) -> bool {
         digest == self.digest || self.former.is_some_and(|former| former.digest == digest)
     }
@@ -67,32 +67,35 @@ impl Settings {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSettings {
     pub id: GroupId,
-    /// The group's key: the first resource word of its line.
+    /// The group's key: the first resource on its haresources line.
     pub key: String,
-    /// Where it may run, best first; the first is its home. Never empty.
+    /// The group's display name, for messages only. It is part of no digest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// The nodes that may run the group, in order of preference, starting with its home node. Never empty.
     pub nodes: Vec<NodeName>,
-    /// Interfaces whose carrier the group's addresses need here, as far as they are known ([`Input::Placed`] says more).
+    /// The known interfaces of the service addresses. [`Input::Placed`] updates them.
     ///
     /// [`Input::Placed`]: crate::Input::Placed
     pub interfaces: Vec<String>,
-    /// Whether the wire is asked who has its addresses before it is taken because of silence.
+    /// Whether to send ARP probes for the service addresses before a failover from a silent peer.
     #[serde(default)]
     pub probe: Probing,
-    /// How often a resource that fails while it runs is started again on the same node.
+    /// The limit on local restarts of a failed resource.
     #[serde(default)]
     pub retries: Retries,
-    /// Two machines that run it at once damage its data: it has a disk, or a data base.
+    /// The group has a disk or a database, so running it on two nodes at once would corrupt data.
     #[serde(default)]
     pub once: bool,
-    /// Some of its services run on every node that may take it (`warm=yes`).
+    /// Some of the group's services also run on the standby nodes (`warm=yes`).
     #[serde(default)]
     pub warm: bool,
-    /// It runs where this node leads (`follow=`), which hands finds out ([`Input::Followed`]).
+    /// The group runs on the node that is the application's leader (`follow=`), as reported by [`Input::Followed`].
     ///
     /// [`Input::Followed`]: crate::Input::Followed
     #[serde(default)]
     pub follows: bool,
-    /// Its data have a copy on each of the two nodes.
+    /// The replication settings, if the group's data is replicated between the two nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopySettings>,
 }
@@ -111,7 +114,12 @@ impl Default for Retries {
 }
 
 impl GroupSettings {
-    /// The node of column one, if the list is not empty (systole-config never makes an empty one).
+    /// Returns the name to use in messages: the display name, or else the key.
+    pub fn label(&self) -> &str {
+        self.label.as_deref().unwrap_or(&self.key)
+    }
+
+    /// Returns the home node. The list of nodes from systole-config is never empty.
     pub fn home(&self) -> Option<&NodeName> {
         self.nodes.first()
     }
@@ -122,14 +130,14 @@ impl GroupSettings {
     }
 }
 
-/// `auto_failback`.
+/// The `auto_failback` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Failback {
-    /// A group goes home once its home is back and stable.
+    /// A group fails back once its home node has recovered and is stable.
     On,
-    /// It stays where it is until somebody says otherwise.
+    /// A group stays on its node until an operator moves it.
     Off,
-    /// Heartbeat's default of old; between Systole nodes it means the same as `on`.
+    /// Heartbeat's historical default. Between Systole nodes it means the same as `on`.
     Legacy,
 }

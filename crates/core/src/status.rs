@@ -1,5 +1,4 @@
-//! The whole picture at one moment, for `systole status`.
-//! Not here: how it is printed.
+//! The snapshot of the cluster that `systole status` shows.
 
 mod network;
 mod quorum;
@@ -18,15 +17,15 @@ use crate::pulse::Protocol;
 use crate::readiness::Check;
 use serde::{Deserialize, Serialize};
 
-/// What one node knows, each fact with its age where it has one. Ages are in milliseconds.
+/// One node's view of the cluster. Ages are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub node: NodeName,
     pub state: NodeState,
     pub generation: Generation,
-    /// Milliseconds since this heart started.
+    /// Milliseconds since the heart process started.
     pub uptime_ms: u64,
-    /// Hands answers.
+    /// Whether the hands process is running.
     pub hands: bool,
     pub nodes: Vec<NodeStatus>,
     pub media: Vec<MediumStatus>,
@@ -36,58 +35,59 @@ pub struct Status {
     pub groups: Vec<GroupStatus>,
     #[serde(default)]
     pub maintenance: Option<MaintenanceStatus>,
-    /// Nothing without a third voice.
+    /// The quorum, if there is a witness or a third node.
     #[serde(default)]
     pub voices: Option<VoicesStatus>,
-    /// The evidence for each safeguard. The observer adds the quorum, and hands the fences.
+    /// The evidence for each safeguard. The observer adds the quorum, and the hands process adds the fence devices.
     #[serde(default)]
     pub safeguards: Vec<Check>,
 }
 
-/// Until its end nothing is restarted, moved or taken.
+/// A maintenance in progress, during which restarts and failover are paused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MaintenanceStatus {
     pub left_ms: u64,
-    /// Keys of the groups; none: all.
+    /// The keys of the groups under maintenance. Empty means all groups.
     pub groups: Vec<String>,
     /// The reason that was given, if any.
     pub why: String,
-    /// Living nodes that do not heed it, or have not said so yet.
+    /// The live peers that have not confirmed the maintenance.
     pub unaware: Vec<NodeName>,
 }
 
+/// The state of one node, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
     pub name: NodeName,
     pub me: bool,
     pub state: NodeState,
-    /// Speaks claims (a Systole), or not (a Heartbeat); unknown until heard.
+    /// True for a Systole node, false for a legacy Heartbeat, `None` until its first heartbeat.
     pub systole: Option<bool>,
-    /// Does it hear us? Known only of Systole nodes.
+    /// Whether the peer receives our heartbeats. Known only for Systole nodes.
     pub hears_us: Option<bool>,
     pub same_configuration: Option<bool>,
-    /// What is amiss with how it is heard, each with a name of its own; none of it makes it dead.
+    /// Problems in the communication with the peer. None of them makes it dead.
     #[serde(default)]
     pub named: Vec<Named>,
-    /// The network of a group on which the two miss each other, while they are heard on another medium.
+    /// The service network on which heartbeats fail while another link still works.
     #[serde(default)]
     pub apart: Option<Apart>,
-    /// Age of the newest beat over all links.
+    /// The age of the newest heartbeat on any link.
     pub last_beat_ms: Option<u64>,
     pub links: Vec<LinkStatus>,
-    /// How its silence is judged; nothing for this node itself.
+    /// The failure detection for this peer. `None` for the local node.
     #[serde(default)]
     pub silence: Option<SilenceStatus>,
-    /// Of its program; older ones do not say it.
+    /// The node's software version. Older versions do not report it.
     #[serde(default)]
     pub version: Option<String>,
-    /// Older programs do not say it.
+    /// The node's authentication keys. Older versions do not report them.
     #[serde(default)]
     pub keys: Option<KeyUse>,
-    /// It has shut down cleanly. The observer adds this and the next field.
+    /// The node has shut down cleanly. The observer adds this and the next field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
-    /// The witness or node that still hears it, while this node does not.
+    /// The witness or node that still sees this peer while it is unreachable from here.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen_by: Option<String>,
 }
@@ -99,106 +99,109 @@ pub struct KeyUse {
     pub next: Option<KeyId>,
 }
 
-/// A key by its number in authkeys, and by a mark that differs where method or secret do.
+/// Identifies a key by its number in authkeys, and by a fingerprint of its method and secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyId {
     pub index: u8,
     pub mark: u32,
 }
 
-/// How the silence of one peer is judged, and what was observed of it. Times in milliseconds.
+/// The failure timeout of one peer, and the statistics behind it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SilenceStatus {
-    /// After this silence it is dead, if nothing speaks against it.
+    /// The failure timeout: the time without heartbeats after which the peer is normally declared dead.
     pub verdict_ms: u64,
-    /// Why that is `deadtime`, or that it is earlier.
+    /// Whether the timeout is shorter than `deadtime`, and if not, why.
     pub verdict: Verdict,
-    /// The longest silence that it survived in the last seven days.
+    /// The longest heartbeat gap in the last seven days that was not a failure.
     pub worst_gap_ms: u64,
-    /// For how many seconds of these it was watched.
+    /// The number of seconds for which the peer was monitored in the last seven days.
     pub watched_s: u64,
-    /// Frames of it that never came, and silences of more than half the verdict time, since this heart started.
+    /// The number of frames lost since the daemon started. `near_misses` counts gaps longer than half the failure
+    /// timeout.
     pub lost: u64,
     pub near_misses: u64,
-    /// How often this heart did not run when it should have, and for how long at worst.
+    /// The number of stalls of the local heart process.
     pub own_stalls: u64,
     pub worst_stall_ms: u64,
-    /// What `deadtime` should rather be, when it is far off what was observed.
+    /// A recommended `deadtime`, if the configured one is far from what the observed gaps suggest.
     pub better_deadtime_ms: Option<u64>,
-    /// Nothing where this node does not take its pulse.
+    /// The state of the host probe, if this node probes the peer.
     #[serde(default)]
     pub pulse: Option<PulseStatus>,
 }
 
-/// The pulse of a peer's machine.
+/// The state of the host probe for one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PulseStatus {
-    /// How its kernel answers; nothing if it does not.
+    /// The protocol in which the peer's kernel answers, or `None` if it does not.
     pub answers: Option<Protocol>,
-    /// It is dead this long after its last answer; nothing if that is not before deadtime.
+    /// The time from the last reply until the peer is declared dead. `None` if that is no faster than deadtime.
     pub verdict_ms: Option<u64>,
-    /// The longest gap that it survived in the last seven days; 0 without one.
+    /// The longest gap between replies in the last seven days that was not a failure, or 0.
     pub worst_gap_ms: u64,
 }
 
-/// Whether the verdict on a silent peer comes before deadtime.
+/// Whether a silent peer is declared dead before deadtime, and why. Only the first three variants mean that it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// It does.
+    /// The evidence about the peer's heartbeats allows a shorter timeout.
     Early,
-    /// It does: a cable to that machine went dead, and nothing of it answers.
+    /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     Powerless,
-    /// It does: the pulse of that machine stopped, and nothing of it answers.
+    /// The peer has stopped answering the host probe and all other probes.
     Pulseless,
-    /// `#@ fastdead off`.
+    /// Fast failure detection is disabled (`#@ fastdead off`).
     Off,
     /// The peer is gone, or no node may act on its silence.
     NoUse,
-    /// Frames in its name are refused.
+    /// The peer's frames are being rejected.
     Unread,
-    /// It does not hear us, and would answer no question.
+    /// The peer does not receive our messages, so it could not answer a liveness request.
     Deaf,
-    /// It said that it is restarted, and is waited for.
+    /// The peer has announced a restart, and this node waits for it.
     Restarting,
-    /// Less than a day was observed.
+    /// The peer has been monitored for less than a day.
     Learning,
-    /// What was observed allows none before deadtime.
+    /// The observed heartbeat gaps are too long for a shorter timeout.
     NotEarlier,
     /// Fewer than two links are steadily up.
     OneLink,
-    /// All links may hang on one switch, and no ping node answers that could tell a crash from a dead switch.
+    /// All links may share one switch, and no ping node answers that could tell a crash from a dead switch.
     Unwitnessed,
 }
 
-/// Which node is still answered on a network on which two nodes miss each other.
+/// A network on which heartbeats fail, and which of the two nodes still reaches neighbours there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Apart {
     pub link: LinkName,
-    /// Whether the router, or else a neighbour, answers this node, and whether that one; nothing where nobody is known to both.
+    /// Whether this node, and whether the peer, reaches the router or else a neighbour. `None` if they know no common
+    /// host.
     pub answered: Option<(bool, bool)>,
 }
 
-/// A state of a peer between "well" and "gone".
+/// A problem with a peer that is neither healthy nor dead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Named {
-    /// It is heard, but does not hear us.
+    /// The peer's heartbeats arrive, but it does not receive ours.
     OneWay,
-    /// Its frames arrive on that link, and their digest does not match.
+    /// The peer's frames on `link` fail authentication.
     WrongKey { link: LinkName, last_ms: u64 },
-    /// Its frames arrive on that link with the right key, and cannot be read here.
+    /// The peer's frames on `link` are authentic, but cannot be parsed.
     WrongVersion { link: LinkName, last_ms: u64 },
-    /// It is understood, but its beats are of a later version than this program speaks.
+    /// The peer's heartbeats are usable, but have a newer version than this program supports.
     LaterVersion { version: u16 },
-    /// Its files differ from ours.
+    /// The peer's configuration differs from ours.
     OtherFiles,
-    /// Its machine is there and refuses beats: no daemon runs on it.
+    /// The peer's host is up, but its heartbeat port is closed.
     NoDaemon,
-    /// It said that it is restarted; it is waited for so much longer.
+    /// The peer has announced a restart, and this node waits for another `left_ms`.
     Restarting { left_ms: u64 },
 }
 
+/// Whether a peer's heartbeats arrive on one link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
     pub link: LinkName,
@@ -206,98 +209,99 @@ pub struct LinkStatus {
     pub last_beat_ms: Option<u64>,
 }
 
-/// One medium of this node.
+/// The state of one local link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MediumStatus {
     pub link: LinkName,
     pub open: bool,
-    /// Why not, or how.
+    /// A description of the open link, or the reason why it is not open.
     pub detail: String,
-    /// What a serial cable says of the power of the machine at its other end; nothing for other media.
+    /// The peer's power state, for a serial link.
     #[serde(default)]
     pub power: Option<Power>,
-    /// It was seen to fall: without that the port may have no such line, and show it up for ever.
+    /// The power signal has dropped at least once, so it works. A port without that line always shows it as up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proven: bool,
 }
 
-/// One ping node as this node reaches it.
+/// The state of one ping node, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PingStatus {
     pub name: NodeName,
     pub alive: bool,
-    /// Age of the newest answer; none came yet when absent.
+    /// The age of the newest reply, or `None` if there was none.
     pub last_answer_ms: Option<u64>,
 }
 
+/// The state of one resource group, as seen from this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupStatus {
     pub group: GroupId,
     pub key: String,
-    /// What people call it. Heart adds this, and the observer adds the next two.
+    /// The group's display name. The heart process adds this, and the observer adds the next two fields.
     #[serde(default)]
     pub name: Option<String>,
-    /// Nothing while it may run where this node cannot see it.
+    /// The current uptime or downtime. `None` while the group may be running where this node cannot observe it.
     #[serde(default)]
     pub period: Option<Period>,
     #[serde(default)]
     pub waits: Option<Wait>,
-    /// What the quorum means for it while a peer is unreachable. The observer adds this.
+    /// The effect of the quorum on the group while a peer is unreachable. The observer adds this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partition: Option<Partition>,
-    /// The observer adds this.
+    /// Failure detection and the state of the service addresses. The observer adds this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<GroupNetwork>,
     pub home: NodeName,
-    /// The nodes that may run it, if `#@ nodes=` excludes others. The observer adds this.
+    /// The nodes that may run the group, if `#@ nodes=` excludes others. The observer adds this.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub only_on: Vec<NodeName>,
-    /// Every node that holds it now, as far as known here; more than one is trouble, and shown.
+    /// The nodes on which the group is known to be active. More than one means a split brain.
     pub owners: Vec<NodeName>,
-    /// Nobody who is heard holds it, and somebody may all the same. Nothing where it is known where it runs, or that it
-    /// runs nowhere.
+    /// Set if no reachable node runs the group, but another host may.
     #[serde(default)]
     pub elsewhere: Option<Elsewhere>,
-    /// Our own standing.
+    /// The group's state on this node.
     pub here: ClaimState,
     pub fitness: Fitness,
-    /// Milliseconds since our standing last changed.
+    /// Milliseconds since the group's state on this node last changed.
     pub since_ms: u64,
-    /// Why it changed, in a sentence.
+    /// A message that explains the group's state on this node.
     pub why: String,
-    /// Other nodes where a stop of it failed: nobody may take it.
+    /// The peers on which the group failed to stop. They block every takeover.
     #[serde(default)]
     pub blocked_on: Vec<NodeName>,
-    /// Where its warm services run; nothing where it has none.
+    /// The state of the group's warm services, if it has any.
     #[serde(default)]
     pub warm: Option<WarmStatus>,
-    /// Whether this node leads, where it follows a leader.
+    /// The result of the leader check, if the group follows a leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follows: Option<FollowStatus>,
-    /// Where its data have a copy on each node.
+    /// The replication state, if the group has a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyStatus>,
-    /// What failed of it here and is left so for maintenance.
+    /// A failure on this node that is not recovered because of maintenance.
     #[serde(default)]
     pub left_failed: Option<String>,
-    /// The cause, while it counts as failed on this node. The observer adds this.
+    /// The error, while the group counts as failed on this node. The observer adds this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Those of the owners that only try it: they start it, or it keeps failing there and has not yet outlasted its last runs.
+    /// The active nodes that do not serve yet: the group is starting there, or is in a crash loop.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub starting: Vec<NodeName>,
-    /// Living nodes that do not hold it and could not take it now, because it failed there or the carrier is missing.
+    /// The live standbys that cannot take the group, because it failed there or they have no carrier.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unfit: Vec<(NodeName, Fitness)>,
 }
 
 impl GroupStatus {
-    /// Its name, or its key where an older daemon tells no name.
+    /// Returns the display name, or the key if an older daemon reports no name.
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.key)
     }
 
-    /// The owners that serve it, in the status of node `me`. A try is no service, and neither is what a failed stop left.
+    /// Returns the nodes that actually serve the group, leaving out those where it is starting, failed, suspended or
+    /// blocked. `me` is the node that produced this status.
     pub fn serving(&self, me: &NodeName) -> impl Iterator<Item = &NodeName> {
         let well_here = !matches!(self.here, ClaimState::Starting | ClaimState::Blocked) && self.left_failed.is_none();
         let well_here = well_here && self.network.as_ref().is_none_or(|network| !network.suspended);
@@ -306,60 +310,60 @@ impl GroupStatus {
     }
 }
 
-/// How long a group has been served by one node without a break, or has been down.
+/// The uninterrupted uptime of a group on one node, or its downtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Period {
-    /// Nothing: it is down.
+    /// The node that runs the group, or `None` if the group is down.
     pub on: Option<NodeName>,
     pub for_ms: u64,
-    /// False when no node saw it begin, so that it may be longer.
+    /// False if no node observed the beginning, so that the real duration may be longer.
     pub exact: bool,
 }
 
-/// What this node waits for before it starts a group that nobody holds.
+/// The timer that must expire before this node starts a stopped group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Wait {
-    /// That node may still be heard.
+    /// A heartbeat from the unreachable `node` may still arrive.
     Unheard { node: NodeName, left_ms: u64 },
-    /// The group failed here, and pauses before the next try.
+    /// The group failed on this node, and waits for its next attempt.
     Retry { left_ms: u64 },
 }
 
-/// The standing of a group while a peer is unreachable.
+/// The situation of a group while a peer is unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Partition {
-    /// This node would start the group and cannot get a vote against `silent`. No wait ends that.
+    /// This node would start the group, but cannot get a vote against `silent`. Waiting does not help.
     NoQuorum { silent: NodeName },
-    /// `node` ran the group when it was last heard here, and `by` still hears it.
+    /// The unreachable `node` last reported running the group, and the voter `by` still sees that node.
     RunsOn { node: NodeName, by: String },
-    /// The third node hears `silent`, so it would not vote for this one.
+    /// The third node still sees `silent`, so it would not vote for this node.
     NoVote { silent: NodeName },
 }
 
-/// Why it is not known where a group runs.
+/// The reason why it is unknown where a group runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Elsewhere {
-    /// A machine answers for an address of it; the fields are those of [`Wire::Answered`](crate::Wire::Answered).
+    /// A host answers for a service address. The fields are those of [`Wire::Answered`](crate::Wire::Answered).
     Answers { address: String, by: String, serves: Option<bool> },
-    /// What these nodes hold is not known: they were never heard, are silent, or cannot be believed.
+    /// These nodes may be running the group: their heartbeats are missing or rejected.
     Unheard { nodes: Vec<NodeName> },
 }
 
-/// Whether this node leads, by the page that a group follows.
+/// The result of a group's leader check on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowStatus {
     pub lead: Lead,
-    /// What it answered, with its address.
+    /// The checked URL and its response.
     pub said: String,
 }
 
-/// How far the warm services of a group are.
+/// The state of a group's warm services on each node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WarmStatus {
     pub here: Warmth,
-    /// The living nodes beside this one, each with whether it could take the group.
+    /// The live peers, each with whether it is ready to take the group.
     pub others: Vec<(NodeName, bool)>,
 }

@@ -1,11 +1,10 @@
-//! A map of a handful of entries, which are gone through at every input and hardly ever added to: one row in memory, in the
-//! order of its keys. Not here: anything that may grow.
+//! A small map stored as a sorted vector, for entries that are iterated on every input and rarely inserted.
 
 use serde::{Deserialize, Serialize};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 
-/// The peers, links, interfaces and hosts of one node. Written down it is an ordinary map.
+/// A map for a handful of peers, links, interfaces or hosts. Serialises as an ordinary map.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(
     from = "BTreeMap<K, V>",
@@ -81,7 +80,7 @@ impl<K: Ord, V> Table<K, V> {
         self.get(key).is_some()
     }
 
-    /// The value that was there before.
+    /// Inserts a value, and returns the previous one for that key.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         match self.0.binary_search_by(|(known, _)| known.cmp(&key)) {
             Ok(place) => self.0.get_mut(place).map(|(_, known)| std::mem::replace(known, value)),

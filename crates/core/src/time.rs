@@ -1,5 +1,4 @@
-//! Moments as the core sees them: nanoseconds of a monotonic clock that somebody else reads.
-//! Not here: any clock.
+//! Points in time, as nanoseconds of a monotonic clock that the caller of the core reads.
 
 use serde::{Deserialize, Serialize};
 use std::ops::{Add, Sub};
@@ -42,17 +41,17 @@ impl Sub<Duration> for Moment {
     }
 }
 
-/// Moments are moved all the time, so without the 128 bits of the standard library's own.
+/// Converts to nanoseconds without the 128-bit arithmetic of `Duration::as_nanos`, because this is a hot path.
 fn nanos(span: Duration) -> u64 {
     span.as_secs().saturating_mul(1_000_000_000).saturating_add(u64::from(span.subsec_nanos()))
 }
 
-/// Whole milliseconds.
+/// Converts to whole milliseconds, saturating.
 pub(crate) fn ms(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The same as beats carry them.
+/// Converts to whole milliseconds, saturating at the 32 bits that heartbeats use.
 pub(crate) fn ms32(span: Duration) -> u32 {
     u32::try_from(span.as_millis()).unwrap_or(u32::MAX)
 }

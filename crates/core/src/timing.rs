@@ -1,16 +1,15 @@
-//! keepalive, warntime, deadtime and initdead as one value that is always consistent.
-//! Not here: parsing of times as people write them (systole-config).
+//! The validated settings keepalive, warntime, deadtime and initdead.
 
 use crate::fastdead::FastDead;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// From the end of its lifetime to the moment at which an address is surely gone: the kernel looks for expired ones at least
-/// a second apart, and the word to keep one may have been 0.3 s on its way.
+/// The longest delay from the end of an address's lifetime to its removal. The kernel checks for expiry about once a
+/// second, and the last renewal may have been delayed by 0.3 s.
 pub(crate) const EXPIRED_WITHIN: Duration = Duration::from_millis(1300);
 
-/// The four times of ha.cf. A value of this type satisfies `keepalive > 0`, `deadtime > 2 * keepalive`,
-/// `warntime <= deadtime` and `initdead >= deadtime`, so nobody downstream has to ask again.
+/// The four timers of ha.cf. Every value satisfies `keepalive > 0`, `deadtime > 2 * keepalive`, `warntime <= deadtime`
+/// and `initdead >= deadtime`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "RawTiming", into = "RawTiming")]
 pub struct Timing {
@@ -21,16 +20,16 @@ pub struct Timing {
     fastdead: FastDead,
 }
 
-/// Why four times do not fit together. The caller knows the file and line; this knows the rule.
+/// The rule that a combination of timers breaks. The caller adds the file and line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimingError {
     /// keepalive is zero.
     KeepaliveZero,
-    /// deadtime is not above twice the keepalive: one lost beat would be a dead node.
+    /// deadtime is not above twice the keepalive, so one lost heartbeat would make a node dead.
     DeadtimeTooSmall,
-    /// warntime is above deadtime: the warning would come after the verdict.
+    /// warntime is above deadtime, so the warning would come after the node is declared dead.
     WarntimeAboveDeadtime,
-    /// initdead is below deadtime: a booting node would be judged more harshly than a running one.
+    /// initdead is below deadtime, so a booting node would get less time than a running one.
     InitdeadBelowDeadtime,
 }
 
@@ -48,8 +47,10 @@ impl std::fmt::Display for TimingError {
 impl std::error::Error for TimingError {}
 
 impl Timing {
+    /// Validates the four timers.
+    ///
     /// # Errors
-    /// The first rule that the four times break.
+    /// Returns the first rule that the timers break.
     pub fn new(
         keepalive: Duration,
         warntime: Duration,
@@ -69,33 +70,35 @@ impl Timing {
         }
     }
 
-    /// The same times with another word on early verdicts.
+    /// Returns the same timers with a different setting for fast failure detection.
     #[must_use]
     pub fn with_fastdead(self, fastdead: FastDead) -> Timing {
         Timing { fastdead, ..self }
     }
 
-    /// May a verdict come before deadtime?
+    /// The setting that allows a peer to be declared dead before deadtime.
     pub fn fastdead(&self) -> FastDead {
         self.fastdead
     }
 
-    /// Interval between two beats of this node.
+    /// The interval between two heartbeats of this node.
     pub fn keepalive(&self) -> Duration {
         self.keepalive
     }
-    /// Silence after which a late beat is worth a warning.
+    /// The gap after which a late heartbeat causes a warning.
     pub fn warntime(&self) -> Duration {
         self.warntime
     }
-    /// Silence after which a node is dead; the hard upper bound of every verdict.
+    /// The time without heartbeats after which a node is declared dead at the latest.
     pub fn deadtime(&self) -> Duration {
         self.deadtime
     }
-    /// How long the kernel keeps a service address that is not refreshed, in whole seconds, so that it is gone before another
-    /// node may call this one dead (`EXPIRED_WITHIN`). At least a second, and time for two refreshes, which come with the
-    /// beats: with a deadtime below 2.3 s, or little above two keepalives, it may outlive the verdict by up to a second.
-    /// Nothing where that would be longer than deadtime: better a fixed address than one that flickers.
+    /// Returns the lifetime of a service address in seconds, chosen so that it expires before a peer declares this node
+    /// dead.
+    ///
+    /// The lifetime is at least one second and two keepalives, because each heartbeat renews it. With a deadtime below
+    /// 2.3 s, or barely above two keepalives, the address may outlast deadtime by up to a second. Returns `None` if two
+    /// keepalives, rounded up, would reach deadtime: a permanent address is better than a flapping one.
     pub fn address_lifetime_s(&self) -> Option<u32> {
         let sure = Duration::from_secs(self.deadtime.saturating_sub(EXPIRED_WITHIN).as_secs().max(1));
         let two = self.keepalive.saturating_mul(2);
@@ -103,7 +106,7 @@ impl Timing {
         let lifetime = if sure >= two { Some(sure) } else { Some(least).filter(|least| *least < self.deadtime) };
         lifetime.map(|lifetime| u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX))
     }
-    /// The same for nodes that were never heard since this node started.
+    /// The deadtime for peers that have sent no heartbeat since this node started.
     pub fn initdead(&self) -> Duration {
         self.initdead
     }

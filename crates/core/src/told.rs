@@ -1,13 +1,12 @@
-//! What was told lately, so that the same thing is not told again at every moment, also where two things take turns.
-//! Not here: what is worth telling.
+//! Suppresses repeated reports, even when several different ones alternate.
 
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The same thing is told again after this long at the earliest.
+/// Minimum interval between two reports of the same value.
 const AGAIN: Duration = Duration::from_secs(60);
-/// This many different ones are kept apart; more are told as they come.
+/// Maximum number of values tracked. Further ones are not suppressed.
 const MOST: usize = 16;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -21,7 +20,7 @@ impl<T> Default for Told<T> {
 }
 
 impl<T: PartialEq> Told<T> {
-    /// Is it worth telling? Then it counts as told.
+    /// Returns whether `what` should be reported, and if so records it as reported.
     pub(crate) fn is_news(&mut self, what: T, now: Moment) -> bool {
         self.0.retain(|(_, at)| now.since(*at) < AGAIN);
         let known = self.0.iter().any(|(told, _)| *told == what);
@@ -29,5 +28,14 @@ impl<T: PartialEq> Told<T> {
             self.0.push((what, now));
         }
         !known
+    }
+
+    /// Returns the values that are still suppressed, the newest first.
+    pub(crate) fn recent(&self, now: Moment) -> impl Iterator<Item = &T> {
+        self.0.iter().rev().filter(move |(_, at)| now.since(*at) < AGAIN).map(|(value, _)| value)
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.0.iter_mut().map(|(value, _)| value)
     }
 }

@@ -1,6 +1,7 @@
-//! Recordings of format 1: the picture of a core had all its fields side by side, and each has its place today; and what its version
-//! said in other words.
-//! Not here: the lines, which are the same in both formats.
+//! Migrates recordings of older versions.
+//!
+//! Format 1 stored the snapshot of the core as flat lists of fields. Templates move each field to its current place.
+//! Turns are the same in both formats.
 
 use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
@@ -9,33 +10,10 @@ use std::sync::Arc;
 use systole_core::record::Entry;
 use systole_core::{Answer, Body, Output, Sequence};
 
-/// As they stand in the file: some numbers are longer than a JSON value of the library holds.
+/// The fields of a JSON object, unparsed, because some numbers are too large for `serde_json::Value`.
 pub(super) type Fields = BTreeMap<String, Box<RawValue>>;
 
-/// Reasons as released versions worded them, and as they are today. Everything else of a reason is compared to the letter.
-const REWORDED: [(&str, &str); 5] = [
-    ("has had carrier for all of deadtime", "has worked for all of deadtime"),
-    (
-        "hears it: look at the links between the nodes",
-        "hears it: check the links between the nodes; to force a failover, switch it off",
-    ),
-    (
-        "is silent; with more than two nodes silence is no proof, a lease is needed",
-        "is silent, and without a quorum that proves nothing among more than two nodes; if it is off for certain: systole takeover --now",
-    ),
-    ("then restart the one that was changed", "then `systole reload` where it was changed"),
-    ("look at media and firewalls", "look at links and firewalls"),
-];
-
-/// A line of any format in today's words. Pictures of the core too: it tells a refusal again when the words change.
-pub(super) fn reworded(line: Vec<u8>) -> Vec<u8> {
-    match String::from_utf8(line) {
-        Ok(line) => REWORDED.iter().fold(line, |line, (former, today)| line.replace(former, today)).into_bytes(),
-        Err(damaged) => damaged.into_bytes(),
-    }
-}
-
-/// `$name` is the field of that name in format 1.
+/// Template of a current snapshot. `$name` is replaced by the field of that name in format 1.
 const CLUSTER: &str = r#"{"settings":$settings,
 "life":{"identity":$identity,"started":$started,"state":$state,"outlived":$outlived,"course":$course,
   "hands":{"up":$up,"next_job":$next_job}},
@@ -68,10 +46,10 @@ const GROUP: &str = r#"{"settings":$settings,"state":$standing,"order":$order,
 const HELD: &str =
     r#"{"Held":{"up":$up,"due_home":$failback_due,"uncabled":$uncabled,"rival":$rival,"taken_from":$taken_from}}"#;
 
-/// A head of format 1 as one of today.
+/// Converts a format 1 header to the current format.
 ///
 /// # Errors
-/// It is none.
+/// Fails if `head` is not a valid format 1 header.
 pub(super) fn head(mut head: Fields) -> Result<Entry, serde_json::Error> {
     let mut origin: Fields = serde_json::from_str(text(&head, "origin"))?;
     if let Some(middle) = origin.get_mut("middle") {
@@ -82,11 +60,12 @@ pub(super) fn head(mut head: Fields) -> Result<Entry, serde_json::Error> {
         *middle = to_raw_value(&fields)?;
     }
     head.insert("origin".to_owned(), to_raw_value(&origin)?);
-    // From bytes, as all other entries. From text, the reader of the whole core would be in the program twice.
+    // Parse from bytes, like all other entries. Parsing from `&str` would link a second copy of the core's
+    // deserialiser.
     serde_json::from_slice(to_raw_value(&BTreeMap::from([("head", head)]))?.get().as_bytes())
 }
 
-/// A picture of format 1 as one of today.
+/// Converts a format 1 snapshot to the current format.
 fn today(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
     let mut old: Fields = serde_json::from_str(picture.get())?;
     let peers: BTreeMap<String, Fields> = serde_json::from_str(text(&old, "peers"))?;
@@ -110,7 +89,7 @@ fn today(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
     fill(CLUSTER, &old)
 }
 
-/// How far its beats had named each node would be more than today's do ([`is_same`]).
+/// Resets the guard's acknowledged sequence numbers, which can be higher in format 1 (see [`is_same`]).
 fn guard(before: &str) -> Result<Box<RawValue>, serde_json::Error> {
     let mut guard: Fields = serde_json::from_str(before)?;
     let mut peers: Vec<Fields> = serde_json::from_str(text(&guard, "peers"))?;
@@ -128,7 +107,7 @@ fn peer(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
         _ => r#""Unknown""#,
     };
     let presence = if text(&old, "presence") == r#""Dead""# { r#"{"Dead":$silent}"# } else { "$presence" };
-    // It was known when, and not which.
+    // Format 1 recorded when a link went down, but not which one.
     let went_dead =
         if text(&old, "cut") == "null" { "null" } else { r#"{"at":$cut,"link":"","examination":{"over":"unknown"}}"# };
     let went_dead = fill(went_dead, &old)?;
@@ -162,7 +141,8 @@ fn group(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
     fill(GROUP, &old)
 }
 
-/// The first version named the last number that it had heard of a node, be it that of a question; today that of a beat is named.
+/// Compares two heartbeats, ignoring the sequence numbers that they acknowledge. The first version acknowledged the
+/// last message of any kind; later versions acknowledge only heartbeats.
 pub(super) fn is_same(one: &Output, other: &Output) -> bool {
     let unnumbered = |output: &Output| {
         let Output::Say(mut message) = output.clone() else { return None };
@@ -173,7 +153,7 @@ pub(super) fn is_same(one: &Output, other: &Output) -> bool {
     unnumbered(one).is_some_and(|message| Some(message) == unnumbered(other))
 }
 
-/// Are these the same status, apart from fields that the recorded `line` lacks because its version did not have them?
+/// Compares two status responses, ignoring fields that the version that recorded `line` did not have.
 pub(super) fn is_same_status(replayed: &Output, recorded: &Output, line: &[u8]) -> bool {
     let line = String::from_utf8_lossy(line);
     let recorded_part = |output: &Output| {
@@ -200,12 +180,12 @@ fn owned((name, value): (&str, Box<RawValue>)) -> (String, Box<RawValue>) {
     (name.to_owned(), value)
 }
 
-/// What a field says; nothing where that version had none.
+/// Returns the JSON text of a field, or `null` if it is missing.
 fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
     fields.get(name).map_or("null", |value| value.get())
 }
 
-/// An object with one field more.
+/// Returns the JSON `object` with one field added.
 fn with(name: &str, value: &str, object: &str) -> Result<Box<RawValue>, serde_json::Error> {
     let more = object.strip_prefix('{').map(|rest| format!("{{\"{name}\":{value},{rest}"));
     RawValue::from_string(more.unwrap_or_else(|| object.to_owned()))

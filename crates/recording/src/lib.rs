@@ -1,10 +1,14 @@
-//! Recordings of nodes as text, and playing them again: a core made from the first line hears what was heard and must want what
-//! was wanted. When it wants to be woken is its own affair, as long as it misses nothing.
-//! A crate of its own, because reading all types of the core takes the compiler longer than the whole simulator, and nothing
-//! here is in a hurry. Not here: making recordings (heart of a running node, the simulator's tape.rs).
+//! Writes and replays recordings of a node.
+//!
+//! A replay builds a core from the header, feeds it the recorded inputs, and checks that it produces the recorded
+//! outputs. The wording of messages is not compared. Wake-up times may differ, as long as no timer fires late.
+//!
+//! This is a separate crate because the deserialisers for all types of the core take longer to compile than the whole
+//! simulator, and need no optimisation.
 #![forbid(unsafe_code)]
 
 mod former;
+mod wording;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -12,57 +16,64 @@ use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
 use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
-use systole_core::{Input, Moment, Output};
+use systole_core::{Event, Input, Moment, Output};
+use wording::{RecordedRefusals, without_wording};
 
-/// A line that is longer is no line of ours.
+/// Maximum length of a line, in bytes. A longer line means that the file is damaged.
 const LINE_MAX: u64 = 16 << 20;
-const COPY_ANEW: &str = "The file is damaged, or of another version of systole; copy it anew";
-/// Inputs shown before the first difference.
+const DAMAGE_ADVICE: &str =
+    "The file is damaged, or was written by another version of systole; copy it from the node again";
+/// Number of inputs shown as context before the first difference.
 const BEFORE: usize = 5;
 
-/// A recording that was played to its end without a difference.
+/// The summary of a recording that replayed without a difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identical {
     pub inputs: u64,
     pub outputs: u64,
-    /// Turns that were lost before this file began, if it does not begin at the start of the node.
+    /// Number of turns lost before this file began. `None` if the file begins at the start of the daemon.
     pub lost: Option<u64>,
-    /// Why the recording ends before the node did.
+    /// The reason why recording stopped while the node was still running.
     pub end: Option<String>,
 }
 
-/// Why a recording did not play to its end.
+/// The reason why a replay failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
-    /// The core decided otherwise.
+    /// The core made a different decision.
     #[error("{0}")]
     Differs(Box<Difference>),
-    /// It decided the same when it was woken, but would have slept on.
-    #[error("line {line}: the clock led to {led_to:?}, and this program would have slept past that")]
+    /// The core made the same decision on a timer tick, but had not asked to be woken by that time.
+    #[error(
+        "line {line}: a timer produced {led_to:?} in the recording, but this version would not have woken up in \
+         time"
+    )]
     Oversleeps { line: u64, led_to: Box<Output> },
-    /// The file is damaged, cut off, or of another version.
+    /// The file is damaged, truncated, or in an unsupported format.
     #[error("line {line}: {what}")]
     Damaged { line: u64, what: String },
     #[error("cannot read: {0}")]
     Unreadable(#[from] std::io::Error),
 }
 
-/// The first turn that went otherwise.
+/// The first turn whose replayed outputs differ from the recorded ones.
 #[derive(Debug)]
 pub struct Difference {
     pub line: u64,
     pub recorded: Turn,
     pub replayed: Turn,
-    /// Lines and inputs before it, oldest first.
+    /// Index of the first output that differs.
+    pub index: usize,
+    /// The preceding inputs with their line numbers, oldest first.
     pub before: Vec<(u64, String)>,
     /// Version of the program that wrote the recording.
     pub program: String,
 }
 
-/// Writes a recording as it stands in a file.
+/// Writes a recording, one JSON object per line.
 ///
 /// # Errors
-/// Of the writer.
+/// Fails if the writer does.
 pub fn write(life: &[Entry], mut to: impl Write) -> std::io::Result<()> {
     for entry in life {
         serde_json::to_writer(&mut to, entry)?;
@@ -71,42 +82,48 @@ pub fn write(life: &[Entry], mut to: impl Write) -> std::io::Result<()> {
     to.flush()
 }
 
-/// Plays a recording.
+/// Replays a recording and compares the outputs.
 ///
 /// # Errors
-/// The first difference, or where the file is damaged.
+/// Returns the first difference, or the line at which the file is damaged.
 pub fn replay(mut reader: impl BufRead) -> Result<Identical, Failure> {
     let (mut line, mut bytes) = (1, Vec::new());
     let Some(Entry::Head(head)) = next(&mut reader, line, &mut bytes)? else {
-        return Err(damaged(
-            line,
-            "a recording begins with a head, and this does not; give a file of `systoled --record`",
-        ));
+        return Err(damaged(line, "not a recording: the header is missing; use a file written by `systoled --record`"));
     };
     let Head { format, program, origin, .. } = *head;
     let lost = if let Origin::Middle { lost, .. } = &origin { Some(*lost) } else { None };
     let mut done = Identical { inputs: 0, outputs: 0, lost, end: None };
     let mut cluster = origin.cluster();
+    let mut refusals = RecordedRefusals::of(&cluster);
     let mut before = VecDeque::new();
     let (mut woken, mut awake) = (Moment::default(), Moment::default());
     loop {
         line += 1;
         match next(&mut reader, line, &mut bytes)? {
             None => return Ok(done),
-            Some(_) if done.end.is_some() => return Err(damaged(line, "nothing may follow the end of a recording")),
-            Some(Entry::Head(_)) => return Err(damaged(line, "a second head; split the file before this line")),
+            Some(_) if done.end.is_some() => {
+                return Err(damaged(line, "unexpected data after the end of the recording"));
+            }
+            Some(Entry::Head(_)) => {
+                return Err(damaged(line, "found a second header; split the file before this line"));
+            }
             Some(Entry::End { why }) => done.end = Some(why),
             Some(Entry::Turn(recorded)) => {
                 let shown = (line, format!("at {} {:?}", seconds(&recorded), recorded.input));
                 done.inputs += 1;
                 done.outputs += recorded.outputs.len() as u64;
+                refusals.translate(&mut cluster, &recorded);
                 let replayed = Turn::take(&mut cluster, recorded.at, recorded.input.clone());
-                if !decided_alike(&replayed, &recorded, format, &bytes) {
+                if let Some(index) = first_difference(&replayed, &recorded, format, &bytes) {
                     let before = before.drain(..).collect();
-                    return Err(Failure::Differs(Box::new(Difference { line, recorded, replayed, before, program })));
+                    let difference = Difference { line, recorded, replayed, index, before, program };
+                    return Err(Failure::Differs(Box::new(difference)));
                 }
-                let led_to = decisions(&recorded).next().filter(|_| recorded.input == Input::Tick);
-                if let Some(led_to) = led_to.filter(|_| woken <= recorded.at && recorded.at < awake) {
+                if recorded.input == Input::Tick
+                    && (woken..awake).contains(&recorded.at)
+                    && let Some(led_to) = decisions(&recorded).next()
+                {
                     return Err(Failure::Oversleeps { line, led_to: Box::new(led_to.clone()) });
                 }
                 (woken, awake) = (sleep(&recorded).unwrap_or(woken), sleep(&replayed).unwrap_or(awake));
@@ -119,12 +136,25 @@ pub fn replay(mut reader: impl BufRead) -> Result<Identical, Failure> {
     }
 }
 
-fn decided_alike(one: &Turn, other: &Turn, format: u32, line: &[u8]) -> bool {
-    let (one, other): (Vec<_>, Vec<_>) = (decisions(one).collect(), decisions(other).collect());
-    let alike = |(one, other): (&&Output, &&Output)| {
-        one == other || former::is_same_status(one, other, line) || format == 1 && former::is_same(one, other)
-    };
-    one.len() == other.len() && one.iter().zip(&other).all(alike)
+/// Returns the index of the first output that differs in more than wording. `line` is the text of the recorded turn.
+fn first_difference(replayed: &Turn, recorded: &Turn, format: u32, line: &[u8]) -> Option<usize> {
+    let pairs = decisions(replayed).zip(decisions(recorded));
+    let same = pairs.take_while(|(replayed, recorded)| is_same_decision(replayed, recorded, format, line)).count();
+    (same < decisions(replayed).count().max(decisions(recorded).count())).then_some(same)
+}
+
+fn is_same_decision(replayed: &Output, recorded: &Output, format: u32, line: &[u8]) -> bool {
+    let mut replayed = without_wording(replayed);
+    let recorded = without_wording(recorded);
+    // Older versions recorded no typed cause.
+    if let Output::Tell(Event::Group { cause: None, .. }) = recorded
+        && let Output::Tell(Event::Group { cause, .. }) = &mut replayed
+    {
+        *cause = None;
+    }
+    replayed == recorded
+        || former::is_same_status(&replayed, &recorded, line)
+        || format == 1 && former::is_same(&replayed, &recorded)
 }
 
 fn decisions(turn: &Turn) -> impl Iterator<Item = &Output> {
@@ -135,7 +165,7 @@ fn sleep(turn: &Turn) -> Option<Moment> {
     turn.outputs.iter().find_map(|output| if let Output::SleepUntil(at) = output { Some(*at) } else { None })
 }
 
-/// The next line, or nothing at the end of the file. Its text is left in `bytes`.
+/// Parses the next line and leaves its text in `bytes`. Returns `None` at the end of the file.
 fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Option<Entry>, Failure> {
     bytes.clear();
     reader.by_ref().take(LINE_MAX).read_until(b'\n', bytes)?;
@@ -145,23 +175,23 @@ fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Opt
         Some(_) => {
             let good = line - 1;
             let what = format!(
-                "cut off: the node lost power or was killed while writing it, or the copy is not whole. All before it \
-                 plays the same; to play that alone: head -n {good} FILE"
+                "the line is truncated: the node lost power or was killed while writing it, or the file was \
+                 copied incompletely. All earlier lines replay identically; to extract them, run: head -n \
+                 {good} FILE"
             );
             return Err(damaged(line, &what));
         }
     }
-    let broken = |e: serde_json::Error| damaged(line, &format!("not understood ({e}). {COPY_ANEW}"));
-    *bytes = former::reworded(std::mem::take(bytes));
+    let broken = |e: serde_json::Error| damaged(line, &format!("invalid entry ({e}). {DAMAGE_ADVICE}"));
     if line == 1 {
         return head(bytes).map(Some);
     }
     serde_json::from_slice(bytes).map(Some).map_err(broken)
 }
 
-/// A head of an earlier format is brought up to date; one of a later version is named as such, whatever else it holds.
+/// Parses the header, migrating an older format. The format is checked first, so a newer one gives a clear error.
 fn head(bytes: &[u8]) -> Result<Entry, Failure> {
-    let broken = |e: serde_json::Error| damaged(1, &format!("not understood ({e}). {COPY_ANEW}"));
+    let broken = |e: serde_json::Error| damaged(1, &format!("invalid entry ({e}). {DAMAGE_ADVICE}"));
     let line: Result<BTreeMap<String, former::Fields>, _> = serde_json::from_slice(bytes);
     let Some(head) = line.ok().and_then(|mut line| line.remove("head")) else {
         return serde_json::from_slice(bytes).map_err(broken);
@@ -169,10 +199,12 @@ fn head(bytes: &[u8]) -> Result<Entry, Failure> {
     match head.get("format").and_then(|format| format.get().parse().ok()) {
         Some(FORMAT) => serde_json::from_slice(bytes).map_err(broken),
         Some(1) => former::head(head).map_err(broken),
-        format => {
+        _ => {
+            let format = head.get("format").map_or("unknown", |format| format.get());
             let program = head.get("program").map_or("unknown", |program| program.get());
             let what = format!(
-                "format {format:?}, and this program plays 1 to {FORMAT}; use the version that wrote it ({program})"
+                "unsupported recording format {format} (supported: 1 to {FORMAT}); use the version that wrote \
+                 it ({program})"
             );
             Err(damaged(1, &what))
         }
@@ -195,7 +227,7 @@ impl fmt::Display for Identical {
             Some(lost) => write!(f, "; it begins after a gap of {lost} inputs or more")?,
             None => {}
         }
-        self.end.as_ref().map_or(Ok(()), |why| write!(f, "; it ends before the node did: {why}"))
+        self.end.as_ref().map_or(Ok(()), |why| write!(f, "; recording stopped while the node was still running: {why}"))
     }
 }
 
@@ -205,17 +237,17 @@ impl fmt::Display for Difference {
             writeln!(f, "  line {line}: {input}")?;
         }
         writeln!(f, "line {}: at {} {:?}", self.line, seconds(&self.recorded), self.recorded.input)?;
-        let (recorded, replayed) = (&self.recorded.outputs, &self.replayed.outputs);
-        let same = recorded.iter().zip(replayed).take_while(|(a, b)| a == b).count();
-        let show = |output: Option<&Output>| output.map_or_else(|| "nothing more".to_owned(), |o| format!("{o:?}"));
-        writeln!(f, "output {} of this input differs", same + 1)?;
-        writeln!(f, "  recorded: {}", show(recorded.get(same)))?;
-        write!(f, "  replayed: {}", show(replayed.get(same)))
+        let show =
+            |output: Option<&Output>| output.map_or_else(|| "no further output".to_owned(), |o| format!("{o:?}"));
+        writeln!(f, "output {} of this input differs", self.index + 1)?;
+        writeln!(f, "  recorded: {}", show(decisions(&self.recorded).nth(self.index)))?;
+        write!(f, "  replayed: {}", show(decisions(&self.replayed).nth(self.index)))
     }
 }
 
-/// The command `replay FILE` of the program of that version: prints the verdict. Exit status 0 identical, 1 a difference, 2 not to be
-/// played.
+/// Runs the command `replay FILE` and prints the result. `mine` is the version of the calling program.
+///
+/// The exit status is 0 if the replay is identical, 1 if it differs, and 2 if the file cannot be replayed.
 pub fn main(file: &Path, mine: &str) -> ExitCode {
     let opened = std::fs::File::open(file).map_err(Failure::from);
     match opened.and_then(|opened| replay(std::io::BufReader::new(opened))) {
@@ -229,7 +261,10 @@ pub fn main(file: &Path, mine: &str) -> ExitCode {
                 && difference.program != mine
             {
                 let theirs = &difference.program;
-                println!("recorded by version {theirs}, replayed by {mine}: another version may decide otherwise");
+                println!(
+                    "recorded by version {theirs}, replayed by {mine}: different versions may make different \
+                     decisions"
+                );
             }
             ExitCode::from(1)
         }

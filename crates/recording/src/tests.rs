@@ -1,10 +1,10 @@
-//! Recordings of earlier versions. Those of simulated nodes are tried where they are made (systole-sim, tape.rs).
+//! Tests with recordings of released versions. See tape.rs in systole-sim for recordings of simulated nodes.
 #![allow(clippy::panic)]
 
-use super::{Entry, Failure, Input, Turn, next, replay};
+use super::{Entry, Failure, Identical, Input, Origin, Turn, next, replay, write};
 use systole_core::{Ask, AskId};
 
-/// Written by the first released version, in the middle of lives with faults: they play to the same decisions.
+/// These recordings were written by the first released version. Each starts with a snapshot of a running node.
 #[test]
 fn pictures_of_format_1_are_understood() {
     for (name, recording) in [
@@ -37,4 +37,67 @@ fn a_status_may_have_fields_that_the_recording_lacks() -> Result<(), Box<dyn std
         }
     }
     panic!("no group starts in this recording")
+}
+
+/// One recording of each released daemon: a node without a peer refuses a group for two reasons, then starts it.
+const RELEASED: [&str; 3] = [
+    include_str!("../recordings/release-02177fe.jsonl"),
+    include_str!("../recordings/release-9753fecf.jsonl"),
+    include_str!("../recordings/release-2f61f0ea.jsonl"),
+];
+
+fn replay_edited(recording: &str, old: &str, new: &str) -> Result<Identical, Failure> {
+    assert!(recording.contains(old), "{old}");
+    replay(recording.replace(old, new).as_bytes())
+}
+
+#[test]
+fn recordings_of_released_versions_match_whatever_their_wording() -> Result<(), Failure> {
+    for recording in RELEASED {
+        assert_eq!(replay(recording.as_bytes())?.inputs, recording.lines().count() as u64 - 1);
+        replay_edited(recording, "beta is ", "reworded: beta is ")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_different_decision_is_found_in_recordings_of_released_versions() {
+    let differs = |recording, old, new| matches!(replay_edited(recording, old, new), Err(Failure::Differs(_)));
+    for recording in RELEASED {
+        for (old, new) in [
+            (r#""change":"refused""#, r#""change":"failed""#),
+            (r#""change":"acquiring""#, r#""change":"acquiring","cause":{"start":"switchover"}"#),
+            (r#""kind":"start""#, r#""kind":"stop""#),
+            (r#""epoch":1"#, r#""epoch":2"#),
+            (r#""here":"idle""#, r#""here":"want""#),
+        ] {
+            assert!(differs(recording, old, new), "{new}");
+        }
+    }
+    assert!(differs(RELEASED[2], r#"{"refused":{"why":"#, r#"{"done":{"said":"#));
+}
+
+#[test]
+fn a_reworded_refusal_in_a_snapshot_is_not_logged_again() -> Result<(), Box<dyn std::error::Error>> {
+    let mut rest = RELEASED[2].as_bytes();
+    let mut bytes = Vec::new();
+    let Some(Entry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
+    let mut cluster = head.origin.clone().cluster();
+    let mut reworded = 0;
+    while let Some(Entry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {
+        Turn::take(&mut cluster, turn.at, turn.input);
+        let mut snapshot = Box::new(cluster.clone());
+        for (group, text) in cluster.logged_refusals() {
+            snapshot.reword_refusal(group, &text, &text.to_uppercase());
+            reworded += 1;
+        }
+        let mut head = head.clone();
+        head.origin = Origin::Middle { lost: 0, cluster: snapshot };
+        let mut recording = Vec::new();
+        write(&[Entry::Head(head)], &mut recording)?;
+        recording.extend_from_slice(rest);
+        replay(recording.as_slice())?;
+    }
+    assert!(reworded > 0);
+    Ok(())
 }

@@ -1,5 +1,6 @@
-//! Two and three whole cores against each other, in virtual time, over links that can be cut.
-//! Not here: stories that a user could see (scenarios/). These tests need a made-up input, a look inside, or many seeds.
+//! Tests that run several cores against each other in virtual time, over links that can be cut.
+//!
+//! They need crafted inputs, internal state or many seeds. See scenarios/ for behaviour that users can observe.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod cables;

@@ -1,6 +1,7 @@
-//! The right of this node to the addresses of its groups: while they run, and in a stop in good order until their turn comes.
-//! Where another node has them, or may have, or nobody reaches them, they go before anything else is stopped.
-//! Not here: how long a right lasts (timing.rs), who renews it (heart, beating/keeping.rs).
+//! Decides how long this node keeps the service addresses of its groups.
+//!
+//! An orderly stop removes the addresses last. They are removed first if a peer may have them, or if their interface
+//! has no carrier. See timing.rs for the lifetime of an address.
 
 use crate::cluster::Cluster;
 use crate::group::{Interruption, Move, State};
@@ -9,17 +10,20 @@ use crate::names::GroupId;
 use crate::output::Output;
 use std::time::Duration;
 
-/// After a longer stall the services are not trusted to go on where they stood, and the peer may have rebooted meanwhile.
+/// The longest stall after which a group is suspended instead of stopped. After a longer one the services may not
+/// resume correctly, and the peer may have rebooted.
 const SHORT_STALL: Duration = Duration::from_secs(20);
 
 impl Cluster {
-    /// The groups whose addresses belong on this node now, and may be kept there.
+    /// Returns the groups whose service addresses this node may keep and renew.
     pub fn entitled(&self) -> impl Iterator<Item = GroupId> {
         self.groups.iter().filter(|g| g.has_addresses()).map(|g| g.settings.id)
     }
 
-    /// The right to the addresses has ended unused. Another node may serve by now, so each group is suspended or
-    /// stopped before anything is said. During maintenance they are here all the same, and nobody takes over.
+    /// Handles service addresses that expired because they were not renewed.
+    ///
+    /// A peer may have taken over, so each group is suspended or stopped before the next heartbeat. Groups under
+    /// maintenance are exempt: their addresses last longer, and no peer takes over.
     pub(crate) fn lapsed(&mut self) {
         let is_short_stall = self.clock.stalls.draining && self.clock.stalls.lately(self.clock.now) < SHORT_STALL;
         for index in 0..self.groups.len() {
@@ -32,7 +36,7 @@ impl Cluster {
         }
     }
 
-    /// Another node may have the group: its addresses go first, and then the rest.
+    /// Stops a group that a peer may be running, and removes its service addresses first.
     pub(crate) fn give_up(&mut self, index: usize, reason: &Move) {
         if self.groups[index].here().runs() {
             let step = self.groups[index].release(reason, None, self.clock.now);
@@ -41,8 +45,10 @@ impl Cluster {
         self.lose_addresses(index);
     }
 
-    /// What is being stopped in good order may turn out to run elsewhere by now: this node stood still, or was cut off. Without
-    /// a cable its addresses serve nobody here; another node may take them while a service still stops, and the cable return.
+    /// Removes the addresses early during an orderly stop, if a peer already runs the group or the carrier is lost.
+    ///
+    /// Without carrier, a peer may take the addresses while a slow service is still stopping, and the carrier may then
+    /// return.
     pub(crate) fn settle_addresses(&mut self, index: usize) {
         let group = &self.groups[index].settings;
         let elsewhere = self.peers.values().any(|p| p.claim(group.id).is_some_and(|c| c.state.runs()));
@@ -51,7 +57,7 @@ impl Cluster {
         }
     }
 
-    /// The addresses of what is being stopped are not this node's any more: hands takes them off, and the stop goes on.
+    /// Reissues the running stop job, so that the hands process removes the service addresses immediately.
     fn lose_addresses(&mut self, index: usize) {
         let group = &mut self.groups[index];
         let State::Stopping { in_order, .. } = &mut group.state else { return };

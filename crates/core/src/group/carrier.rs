@@ -1,5 +1,4 @@
-//! How long a group stays on a node whose interface has lost its carrier.
-//! Not here: running on without the addresses meanwhile (suspension.rs), the choice of the next node (placement.rs).
+//! Decides how long a group stays on a node whose interface has lost its carrier.
 
 use crate::beat::Fitness;
 use crate::cluster::Cluster;
@@ -14,10 +13,11 @@ impl Cluster {
         let before = group.hold().and_then(|hold| hold.uncabled);
         let starting = || Uncabled { since: now, said: None, until: now + self.answer_timeout(group) };
         let uncabled = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
-        // The peer probes for the addresses before its verdict, and another interface of this node might answer for them.
+        // Remove the addresses early: the peer sends ARP probes before it takes over, and another interface of this
+        // node might answer them.
         let is_due = |uncabled: &Uncabled| {
-            let respite = self.pulse_respite(group).filter(|_| !self.has_link_to_peer() && self.can_suspend(group));
-            respite.is_some_and(|respite| self.clock.due(uncabled.since + respite / 3))
+            let Some(respite) = self.pulse_respite(group) else { return false };
+            !self.has_link_to_peer() && self.can_suspend(group) && self.clock.due(uncabled.since + respite / 3)
         };
         if let Some(Uncabled { until, .. }) = uncabled.filter(is_due) {
             self.suspend(index, Interruption::NoCarrier, until);
@@ -27,8 +27,10 @@ impl Cluster {
         }
     }
 
-    /// May the group go to that node? It waits until the node has heard of the lost carrier and would still take it: the node may
-    /// be deaf, or have lost its carrier by the same switch.
+    /// Returns whether a group without carrier may be released to `to`.
+    ///
+    /// Waits until `to` has acknowledged the heartbeat that reported the loss, or for a timeout. That node may not
+    /// receive our heartbeats, or may have lost its own carrier on the same switch.
     pub(super) fn may_relieve(&self, to: &NodeName, group: &Group) -> bool {
         let Some(uncabled) = group.hold().and_then(|hold| hold.uncabled) else { return false };
         let heard = |said| self.peers.get(to).is_some_and(|peer| self.has_reached(peer, said));
@@ -58,7 +60,7 @@ impl Cluster {
         self.settings.timing.fastdead().floor().unwrap_or(Duration::MAX).min(self.longest_without_carrier())
     }
 
-    /// Leaves time for the stop before deadtime, which counts from the last heartbeat.
+    /// The longest wait without carrier that still leaves time to stop the group before the peer's deadtime expires.
     fn longest_without_carrier(&self) -> Duration {
         self.deadtime().saturating_sub(self.keepalive()) * 3 / 4
     }

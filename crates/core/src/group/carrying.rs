@@ -1,5 +1,4 @@
-//! What becomes of a step of a group: a job for hands, a line of history, a beat, and the facts for `systole why`.
-//! Not here: the steps (steps.rs), how a job is done (hands).
+//! Turns a group's state transition into outputs: a job for the hands process, an event and a heartbeat.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -26,9 +25,9 @@ impl Cluster {
         self.write_records();
         for index in 0..self.groups.len() {
             let id = self.groups[index].settings.id;
-            // A group that could not be looked at may have anything running.
+            // If a group could not be inspected, assume that parts of it are running.
             let condition = found.iter().find(|(g, _)| *g == id).map_or(Condition::Partial, |(_, c)| *c);
-            // How long it lasts was true before the stall.
+            // An address lifetime that was read before a stall is out of date.
             let stale = self.clock.stalls.draining && self.groups[index].here() == ClaimState::Stopping;
             let condition = if stale && condition != Condition::Stopped { Condition::Partial } else { condition };
             let untouched = self.is_maintained(id);
@@ -55,12 +54,12 @@ impl Cluster {
         }
     }
 
-    /// Turns a step of a group into outputs, and makes the others hear of it.
+    /// Emits the job and the event of a transition, if the guard allows it, and schedules an immediate heartbeat.
     pub(crate) fn carry_out(&mut self, index: usize, step: Step) {
         let Some(group) = self.groups.get_mut(index) else { return };
         let (id, key) = (group.settings.id, group.settings.key.clone());
         let keeps = step.change.as_ref().is_some_and(|(change, _)| *change == GroupChange::Kept);
-        if let Some(broken) = keeps.then(|| self.outbox.guard.keep(id, self.clock.now).err()).flatten() {
+        if keeps && let Err(broken) = self.outbox.guard.keep(id, self.clock.now) {
             let step = group.stop(&broken.what, self.clock.now);
             self.outbox.tell_broken(broken, self.clock.now);
             return self.carry_out(index, step);
@@ -72,7 +71,7 @@ impl Cluster {
             Job { id: JobId(self.life.hands.next_job), group: id, kind, with, addresses_first }
         });
         if let Some(broken) = job.as_ref().and_then(|job| self.outbox.guard.allow(job, self.clock.now).err()) {
-            // Nothing of it was said or given out yet.
+            // The transition can still be undone: neither its job nor a heartbeat has gone out.
             group.hold_back(&broken.what, self.clock.now);
             self.outbox.tell_broken(broken, self.clock.now);
             return;
@@ -81,11 +80,11 @@ impl Cluster {
             self.voice.speak_now();
         }
         if let Some((change, why)) = step.change {
-            self.outbox.push(Output::Tell(Event::Group { group: id, key, change, why }));
+            self.outbox.push(Output::Tell(Event::Group { group: id, key, change, why, cause: step.cause }));
         }
         if let Some(job) = job {
             self.life.hands.next_job += 1;
-            // Announcements go beside whatever else is under way and change nothing.
+            // An announcement runs alongside the current job and changes no state, so it is not tracked.
             if job.kind != JobKind::Announce {
                 group.job = Some((job.id, job.kind));
             }
@@ -93,28 +92,29 @@ impl Cluster {
         }
     }
 
-    /// What led to the last start or stop of a group here.
+    /// Returns the timeline of the last start or stop of a group on this node.
     pub fn decision(&self, group: GroupId) -> Option<&Decision> {
         self.groups.iter().find(|g| g.settings.id == group).map(|g| &g.account.decision)
     }
 
-    /// The facts of a start that this proof allows.
+    /// Builds the timeline of the start that `proof` allows.
     pub(crate) fn facts_of_taking(&self, index: usize, proof: &SafeToTake) -> Decision {
         let group = &self.groups[index];
         let from = proof.from().and_then(|name| self.peers.get(name));
         let silence = |peer: &Peer| if let Presence::Dead(silent) = peer.presence { Some(silent) } else { None };
-        // A verdict from before our last start or stop of it is no reason for this one.
+        // Ignore a peer failure from before the group's previous start or stop: it did not cause this one.
         let news = |silent: &Silent| silent.verdict >= group.account.decision.at;
-        Decision {
-            from: from.map(|peer| peer.name.clone()),
-            letting_go: group.others.letting_go.filter(|_| from.is_some() && proof.silent().is_none()),
-            silence: from.filter(|_| proof.silent().is_some()).and_then(silence).filter(news),
-            wire: group.wire.asked_and_answered().filter(|_| proof.silent().is_some()),
-            ..self.facts_of_stopping(index)
+        let mut decision = Decision { from: from.map(|peer| peer.name.clone()), ..self.facts_of_stopping(index) };
+        if proof.silent().is_some() {
+            decision.silence = from.and_then(silence).filter(news);
+            decision.wire = group.wire.asked_and_answered();
+        } else if from.is_some() {
+            decision.letting_go = group.others.letting_go;
         }
+        decision
     }
 
-    /// The facts of a stop.
+    /// Builds the timeline of a stop.
     pub(crate) fn facts_of_stopping(&self, index: usize) -> Decision {
         Decision { asked: progress::asked_at(self, index), ..Decision::at(self.clock.now) }
     }

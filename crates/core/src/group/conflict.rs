@@ -1,6 +1,7 @@
-//! Two nodes run one group, and hear each other again. The later epoch wins, so the node that should keep the group raises its
-//! epoch. Every released version then gives way, and the two never apply different rules (decision 45).
-//! Not here: the comparison of epochs (placement.rs).
+//! Resolves a split brain: two nodes run the same group and are in contact again.
+//!
+//! The higher epoch wins, so the node that should keep the group raises its epoch. Every released version then gives
+//! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
 
 use super::state::{Conflict, ConflictStage};
 use crate::beat::{ClaimState, Fitness};
@@ -14,26 +15,31 @@ use crate::peer::Peer;
 use crate::settings::Failback;
 use std::time::Duration;
 
-/// The peer gets this long to show that it hears this node. A deaf peer would never give way.
+/// The time that the peer gets to acknowledge our heartbeats. A peer that does not receive them would never give way.
 const HEARD_WITHIN: Duration = Duration::from_millis(300);
 /// A conflict that lasts this long is reported as a split brain, whatever the two claims say.
 const REPORTED_AFTER: Duration = Duration::from_secs(1);
-/// A node that has lost a group removes the addresses first, within this time.
+/// The time within which the loser of a conflict removes its service addresses.
 const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// A start that has touched a disk or a replica cannot be taken back, and a leader is chosen by its application.
+    /// Returns whether a failover of this group can be cancelled. A start that has touched a disk or a replica cannot
+    /// be undone, and a leader is chosen by its application.
     pub(super) fn is_contestable(&self, group: &Group) -> bool {
         let has_data = group.settings.once || group.copy.is_some();
         self.settings.continuity && self.settings.is_pair() && !has_data && !group.settings.follows
     }
 
-    /// Raises the epoch if this node should keep the group. True while that waits for the peer.
+    /// Raises the epoch if this node should win the conflict. Returns true while that waits for the peer's
+    /// acknowledgement.
     pub(super) fn contest(&mut self, index: usize, fitness: Fitness) -> bool {
         self.open_conflict(index);
         let group = &self.groups[index];
         let open = group.hold().and_then(|hold| hold.conflict).filter(|conflict| conflict.stage == ConflictStage::Open);
-        let Some(conflict) = open.filter(|_| fitness == Fitness::Fit) else { return false };
+        let Some(conflict) = open else { return false };
+        if fitness != Fitness::Fit {
+            return false;
+        }
         let Some(peer) = placement::better_rival(group, self).filter(|peer| self.serves_better(group, peer)) else {
             return false;
         };
@@ -49,7 +55,8 @@ impl Cluster {
         false
     }
 
-    /// Only the node that is behind at first may raise its epoch, and only once, so the two cannot outbid each other.
+    /// Records a new conflict. Only the node that would lose may raise its epoch, and only once, so the two cannot
+    /// outbid each other.
     fn open_conflict(&mut self, index: usize) {
         let group = &self.groups[index];
         let is_known = group.hold().is_none_or(|hold| hold.conflict.is_some());
@@ -63,11 +70,13 @@ impl Cluster {
         self.voice.speak_now();
     }
 
-    /// A running service beats one that is starting, and one whose node reached no neighbour.
+    /// Returns whether this node should win: its service is running, while the peer's is still starting, is cut off
+    /// from the network, or would fail back anyway.
     fn serves_better(&self, group: &Group, peer: &Peer) -> bool {
-        let Some(claim) = peer.claim(group.settings.id).filter(|_| group.here() == ClaimState::Running) else {
+        if group.here() != ClaimState::Running {
             return false;
-        };
+        }
+        let Some(claim) = peer.claim(group.settings.id) else { return false };
         claim.state == ClaimState::Starting || claim.fitness == Fitness::NoCarrier || self.would_fail_back(group, peer)
     }
 
@@ -87,8 +96,11 @@ impl Cluster {
         }
     }
 
-    /// Reports a split brain once. After the peer has let go, announces the addresses again, because the neighbours may still have
-    /// its hardware address. Returns the decision with its exact reason.
+    /// Tracks a peer that also runs the group, and reports the split brain once. Returns `decision` with a refined
+    /// reason.
+    ///
+    /// When the peer has stopped, the addresses are announced again, because neighbours may have cached its MAC
+    /// address.
     pub(super) fn note_rival(&mut self, index: usize, decision: Keep) -> Keep {
         let rival = placement::rival(&self.groups[index], self);
         let Some(hold) = self.groups[index].hold_mut() else { return decision };
@@ -116,13 +128,16 @@ impl Cluster {
         }
     }
 
-    /// A cancelled start is no split brain, and neither is a service without its addresses. So the report waits for the result.
+    /// Updates a conflict. The report waits for the outcome, because neither a cancelled start nor a service without
+    /// its addresses is a split brain.
     fn follow_conflict(&mut self, index: usize, mut conflict: Conflict, node: &NodeName, we_keep: bool) -> Conflict {
         let (group, Some(peer)) = (&self.groups[index], self.peers.get(node)) else { return conflict };
         let claim = peer.claim(group.settings.id).filter(|claim| claim.state.runs());
-        // A peer may come back with another message than a heartbeat, and its claim is then the one from before.
+        // If the peer's newest message is not a heartbeat, its claim may date from before the partition.
         let is_fresh = peer.life.beat_number == peer.life.series.last();
-        if let Some(claim) = claim.filter(|_| is_fresh || !we_keep) {
+        if let Some(claim) = claim
+            && (is_fresh || !we_keep)
+        {
             let loser = if we_keep { claim.state } else { group.here() };
             conflict.both_served =
                 loser == ClaimState::Running && claim.fitness != Fitness::Unable && !group.is_suspended();
@@ -146,14 +161,16 @@ impl Cluster {
         self.tell(Event::BothHold { group: settings.id, key: settings.key.clone(), node: node.clone(), we_keep });
     }
 
-    /// The addresses of a suspended group are announced when they return.
+    /// Announces the service addresses. A suspended group is skipped: its addresses are announced when they are
+    /// restored.
     fn announce(&mut self, index: usize) {
         if !self.groups[index].is_suspended() {
             self.carry_out(index, Step::job(JobKind::Announce));
         }
     }
 
-    /// Does a group wait for the peer's answer to end a conflict or a suspension? A lost heartbeat must not cost a keepalive then.
+    /// Returns whether the group needs the peer's reply to end a conflict or a suspension. Heartbeats are then sent
+    /// faster, so that a lost one costs little time.
     pub(crate) fn awaits_peer(&self, group: &Group) -> bool {
         let conflict = group.hold().and_then(|hold| hold.conflict);
         group.is_suspended() || conflict.is_some_and(|conflict| self.clock.now.since(conflict.since) < REPORTED_AFTER)

@@ -1,5 +1,4 @@
-//! Nodes that went down while they held a group, and came back: how often, and what that costs them.
-//! Not here: how a crash is noticed (peer/lives.rs), who takes the group instead (placement.rs).
+//! Counts how often each peer has crashed while running a group, to delay the failback to it.
 
 use crate::doubling::{doubled, forgotten_after};
 use crate::names::NodeName;
@@ -9,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The crashes of other nodes with one group, as seen in this life; at most one entry for each node.
+/// The crashes of each peer while it ran one group, since this daemon started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Crashes(BTreeMap<NodeName, Crash>);
 
@@ -20,8 +19,8 @@ struct Crash {
 }
 
 impl Crashes {
-    /// The node is back from one. Gives how many there were lately. `stable`: how long a home must have been there before
-    /// its group goes back to it.
+    /// Records that `node` is back from a crash, and returns its number of recent crashes. `stable` is the normal
+    /// failback delay.
     pub(crate) fn note(&mut self, node: &NodeName, stable: Duration, now: Moment) -> u32 {
         let count = self.lately(node, stable, now).saturating_add(1);
         self.0.insert(node.clone(), Crash { count, last: now });
@@ -33,24 +32,25 @@ impl Crashes {
         lately.map_or(0, |crash| crash.count)
     }
 
-    /// Has it ever?
+    /// Returns whether a crash of `node` is on record.
     pub(crate) fn knows(&self, node: &NodeName) -> bool {
         self.0.contains_key(node)
     }
 
-    /// How long it has to be there, fit, before the group goes back to it: `stable` after the first crash, then more.
+    /// Returns how long `node` must stay healthy before a failback: `stable` after one crash, doubling with each
+    /// further one.
     pub(crate) fn pause(&self, node: &NodeName, stable: Duration, now: Moment) -> Duration {
         doubled(stable, self.lately(node, stable, now))
     }
 
-    /// Should another node rather take the group? With `auto_failback off` after each crash, so that it does not move
-    /// back by itself; otherwise from the second one on.
+    /// Returns whether other nodes should be preferred over `node`. That applies from its second recent crash, or with
+    /// `auto_failback off` from the first, so that the group does not move back by itself.
     pub(crate) fn hold_down(&self, node: &NodeName, failback: Failback, stable: Duration, now: Moment) -> bool {
         let enough = if failback == Failback::Off { 1 } else { 2 };
         self.lately(node, stable, now) >= enough
     }
 
-    /// The operator says that it is mended. Gives how many nodes were held down.
+    /// Clears the history for `systole cleanup`. Returns the number of nodes that had crashed repeatedly.
     pub(crate) fn forget(&mut self) -> usize {
         std::mem::take(&mut self.0).values().filter(|crash| crash.count > 1).count()
     }

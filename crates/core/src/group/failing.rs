@@ -1,5 +1,4 @@
-//! Resources that fail while they run, and groups that failed: restart here, then move, then try again later.
-//! Not here: how a failure is noticed (hands), the counting (failures.rs), where the group goes then (placement.rs).
+//! Handles failed resources: restart the group on this node, then fail over, then retry later.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -12,13 +11,14 @@ use crate::time::Moment;
 use crate::time::ms;
 use std::time::Duration;
 
-/// Where it failed on two living nodes they take turns: each waits this long for the word of the other.
+/// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to begin.
 const TURN: Duration = Duration::from_millis(500);
 /// After a failed start the primary is stopped as soon as its replica is in sync. The peer gets this long to report that.
 const REPLICA_REPORTS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// Something of a group that runs here has failed. A group that is being started or stopped anyway is mended by that.
+    /// Handles a failed resource. A group that is starting or stopping needs no action: that job deals with the
+    /// failure.
     pub(crate) fn resource_failed(&mut self, id: GroupId, why: &str) {
         let Some(index) = self.index_of(id) else { return };
         if self.is_maintained(id) {
@@ -26,7 +26,7 @@ impl Cluster {
             return self.carry_out(index, step);
         }
         if self.groups[index].leftover().is_some() {
-            // It was to be kept while it ran.
+            // A group left by the previous daemon is only adopted while it is healthy.
             let step = self.groups[index].stop(why, self.clock.now);
             return self.carry_out(index, step);
         }
@@ -36,7 +36,7 @@ impl Cluster {
         self.give_up_if_withheld(index);
         let group = &self.groups[index];
         if group.is_free() {
-            // While its warm services are being started or stopped, that mends it.
+            // Ignore the failure while the warm services are starting or stopping: that job deals with it.
             if group.failures.failed.is_none() && (!group.settings.warm || group.warm.state == Warmth::Warm) {
                 let step = self.groups[index].fail_aside(why, self.clock.now);
                 self.carry_out(index, step);
@@ -55,7 +55,8 @@ impl Cluster {
         self.carry_out(index, step);
     }
 
-    /// Counts the start as failed, but only if another node can take the group: its other ports may still serve.
+    /// Treats a refusing port as a failed start, but only if a peer can take over: the group's other ports may still
+    /// work.
     pub(crate) fn port_refused(&mut self, id: GroupId, why: &str) {
         let Some(index) = self.index_of(id) else { return };
         let group = &self.groups[index];
@@ -70,68 +71,75 @@ impl Cluster {
         }
     }
 
-    /// What was left as it is during maintenance is looked at now and then: somebody may have mended it, and the look at the end of
-    /// the maintenance may have been given up.
+    /// Periodically inspects a group that failed during maintenance. An operator may have fixed it, or the inspection
+    /// at the end of the maintenance may have been cancelled.
     pub(crate) fn look_at_ailing(&mut self, index: usize) {
         let (now, group) = (self.clock.now, &mut self.groups[index]);
         let idle = group.job.is_none() && self.life.hands.up;
-        let ailing = group.hold_mut().and_then(|hold| hold.ailing.as_mut()).filter(|_| idle);
-        if let Some(ailing) = ailing.filter(|ailing| self.clock.due(ailing.look)) {
+        let ailing = group.hold_mut().and_then(|hold| hold.ailing.as_mut());
+        if idle
+            && let Some(ailing) = ailing
+            && self.clock.due(ailing.look)
+        {
             *ailing = Ailing::new(&ailing.why, now);
             self.carry_out(index, Step::job(JobKind::Inspect));
         }
     }
 
-    /// What was blocked has ended by itself. A stop that finds nothing settles it.
+    /// Unblocks a group whose stuck resource has exited by itself. The stop is repeated to verify that nothing is left.
     pub(crate) fn ended_after_all(&mut self, id: GroupId) {
         let Some(index) = self.index_of(id) else { return };
         if self.life.hands.up && self.groups[index].here() == ClaimState::Blocked {
-            let step = self.groups[index].retry_stop("it has ended after all, which a stop verifies", self.clock.now);
+            let step = self.groups[index].retry_stop(
+                "the resource that failed to stop has exited; repeating the stop to verify that",
+                self.clock.now,
+            );
             self.carry_out(index, step);
         }
     }
 
-    /// Lets a group that failed here be tried again, when its time has come.
+    /// Clears the failed state of a group once its retry time has come.
     pub(crate) fn age_failures(&mut self, index: usize) {
         if self.groups[index].failures.failed.is_none() || self.clock.stalls.draining {
             return;
         }
         let (served, now) = (self.is_served_elsewhere(index), self.clock.now);
         if let Some(failed) = &mut self.groups[index].failures.failed {
-            failed.unserved_since = failed.unserved_since.or(Some(now)).filter(|_| !served);
+            failed.unserved_since = if served { None } else { failed.unserved_since.or(Some(now)) };
         }
         let due = self.tried_again_at(index).is_some_and(|at| self.clock.due(at));
         if due && self.groups[index].is_free() {
             let why = if served {
-                "its failure here is long ago: it may run here again"
+                "the waiting time after its failure on this node has passed"
             } else {
-                "no other node can run it, so it is tried here again"
+                "no other node can run it, so this node tries again"
             };
             let step = self.groups[index].try_again(why);
             self.carry_out(index, step);
         }
     }
 
-    /// When it may be tried here again; nothing unless it failed here. Nobody serving is the worst state: this node is barred
-    /// only while another one does better.
+    /// Returns when a group that failed on this node may be retried, or `None` if it has not failed.
+    ///
+    /// An outage is the worst outcome, so the long ban applies only while a peer runs the group.
     pub(crate) fn tried_again_at(&self, index: usize) -> Option<Moment> {
         let group = &self.groups[index];
         let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
             return group.failures.barred_until(&group.settings.retries);
         };
         let id = group.settings.id;
-        // A peer whose newest message is not believed yet may run the group.
+        // A peer whose newest message is not yet accepted may be running the group.
         let may_take = |p: &Peer| is_unknown(p) || p.candidate.is_some() || p.is_fit(id);
         let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
         let is_unable = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Unable);
         let had_it_last = group.epochs.held >= group.epochs.known;
         let others_first = if self.peers.values().any(may_take) {
-            // A node that can take it does so in a moment, or has a reason that is not known here.
+            // Leave the group to the healthy peer. Retry here only if that peer does not start it in time.
             unserved_since + PAUSE_MAX
         } else if group.settings.copy.is_some_and(|copy| copy.reports) && self.peers.values().any(is_unable) {
             unserved_since + REPLICA_REPORTS_WITHIN
         } else if had_it_last && self.peers.values().any(failed_too) {
-            // It hears of our failure, and tries in its turn.
+            // The group failed here last, so the peer gets the next attempt.
             group.failures.given_up_at().map_or(unserved_since, |at| at + TURN)
         } else {
             unserved_since
@@ -139,42 +147,46 @@ impl Cluster {
         Some(group.failures.next_try().max(others_first))
     }
 
-    /// Does another node hold it, where it can be reached?
+    /// Returns whether a peer holds the group and has carrier.
     pub(crate) fn is_served_elsewhere(&self, index: usize) -> bool {
         let id = self.groups[index].settings.id;
         let serves = |p: &Peer| p.claim(id).is_some_and(|c| c.state.is_held() && c.fitness != Fitness::NoCarrier);
         self.peers.values().any(serves) || self.old_peer().is_some() && self.peer_has(index)
     }
 
-    /// Has every other node said, or lost its voice, that it will not run the group?
+    /// Returns whether every peer is down or has reported that it cannot run the group.
     pub(crate) fn is_nobody_else_able(&self, index: usize) -> bool {
         let id = self.groups[index].settings.id;
         !self.peers.values().any(|p| is_unknown(p) || p.holds(id) || p.is_fit(id))
     }
 
-    /// Has every other node said how it stands to the groups, or is it gone?
+    /// Returns whether every peer has either reported its claims or is known to be down.
     pub(crate) fn knows_everybody(&self) -> bool {
         !self.peers.values().any(is_unknown)
     }
 
-    /// Why the group is as it is, for `status`.
+    /// Explains the group's current state, for `status`.
     pub(crate) fn why_so(&self, index: usize) -> String {
         let group = &self.groups[index];
         let lacks = group.lacks.clone().filter(|_| !group.here().is_held()).or_else(|| group.awaits_lead());
         let why = lacks.as_ref().or(group.account.refusal.as_ref()).unwrap_or(&group.account.why).clone();
-        // It does run here, and what kept its services from that keeps them so on the other nodes.
-        let why = match group.warm.alone.as_ref().filter(|_| group.here() == ClaimState::Running) {
-            Some(alone) => format!("{why}; without its address its services did not start here: {alone}"),
-            None => why,
+        // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
+        let why = match &group.warm.alone {
+            Some(alone) if group.here() == ClaimState::Running => {
+                format!("{why}; its warm services failed to start on this node without the service address: {alone}")
+            }
+            _ => why,
         };
         match self.tried_again_at(index).filter(|at| *at > self.clock.now && !group.here().is_held()) {
-            Some(at) => format!("{why} (tried here again in {} s)", ms(at.since(self.clock.now)).div_ceil(1000)),
+            Some(at) => {
+                format!("{why} (next attempt on this node in {} s)", ms(at.since(self.clock.now)).div_ceil(1000))
+            }
             None => why,
         }
     }
 }
 
-/// It may have the group, or be about to take it, and has not said so.
+/// Returns whether the peer may be up but has not reported its claims.
 fn is_unknown(peer: &Peer) -> bool {
     matches!(peer.presence, Presence::NeverHeard) || peer.is_alive() && peer.life.beat.is_none()
 }

@@ -1,5 +1,4 @@
-//! How often a group failed on this node: restarts within a sliding window, giving up, and when it may be tried again.
-//! Not here: how a failure is noticed (hands), who takes the group instead (placement.rs).
+//! The failure history of a group on this node: restarts within a sliding window, bans and retry times.
 
 use crate::doubling::doubled;
 use crate::settings::Retries;
@@ -8,33 +7,34 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// While nobody serves it, it is tried at once, then after this pause, then after twice as long, and so on.
+/// The initial retry delay while no node runs the group. The first retry is immediate; then this delay doubles each
+/// time.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Nobody waits longer for a machine that may be well again by now.
+/// The longest retry delay while no node runs the group.
 pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A failure this long after the try before was begun is the first of a new row.
+/// A failure that comes this long after the start of the previous attempt resets the retry delay.
 const ROW: Duration = Duration::from_secs(30);
-/// While another node serves it, this one is out of the question for the window, but never for less than this.
+/// The shortest ban of this node while a peer runs the group. Normally the ban lasts for the retry window.
 const BAR_MIN: Duration = Duration::from_secs(10);
 
-/// The failures of one group here.
+/// The failure history of one group on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Failures {
-    /// It is not to be tried here again for now.
+    /// Set while the group is banned from this node.
     pub(crate) failed: Option<Failed>,
-    /// The oldest first; each is forgotten by itself when it is older than the window. At most one more than the restarts
-    /// that are allowed.
+    /// The times of the failures within the retry window, oldest first. The number of allowed restarts bounds its
+    /// length.
     recent: VecDeque<Moment>,
     given_up: Option<GivenUp>,
-    /// Since it was given up it has not yet run for a whole window: one failure is one too many.
+    /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
     on_trial: bool,
-    /// How many tries failed soon after each other, and when the last of them was begun.
+    /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
     row: u32,
     begun: Option<Moment>,
 }
 
-/// Why, and since when it has been served nowhere.
+/// The cause of a ban, and the time since which no node has run the group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Failed {
     pub(crate) why: String,
@@ -43,15 +43,15 @@ pub(crate) struct Failed {
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct GivenUp {
-    /// The last time.
+    /// The start of the latest ban.
     at: Moment,
-    /// How often, each time before the one before was forgotten.
+    /// The number of consecutive bans. Each one doubles the duration.
     times: u32,
 }
 
 impl Failures {
-    /// What was begun at that moment has failed. Gives how often that happened within the window, and whether it may be
-    /// started here again although another node could have it.
+    /// Records the failure of the attempt that started at `begun`. Returns the number of failures within the window,
+    /// and whether a local restart is still allowed.
     pub(crate) fn note(&mut self, retries: &Retries, begun: Moment, now: Moment) -> (u32, bool) {
         let follows = self.begun.is_some_and(|before| now.since(before) < ROW);
         self.row = if follows { self.row.saturating_add(1) } else { 1 };
@@ -60,19 +60,19 @@ impl Failures {
         self.recent.push_back(now);
         let count = u32::try_from(self.recent.len()).unwrap_or(u32::MAX);
         if count > retries.count {
-            // What lies further back changes nothing any more.
+            // The limit is already exceeded, so the oldest failure no longer matters.
             self.recent.pop_front();
         }
         self.on_trial &= now.since(begun) < retries.within;
         (count, count <= retries.count && !self.on_trial)
     }
 
-    /// It is another node's turn.
+    /// Bans the group from this node, so that a peer takes over.
     pub(crate) fn give_up(&mut self, retries: &Retries, why: &str, now: Moment) {
         let unserved_since = self.failed.take().and_then(|before| before.unserved_since);
         self.failed = Some(Failed { why: why.to_owned(), unserved_since });
         let times = match self.given_up {
-            // It was let in before its time, as nobody else served: that makes nothing worse.
+            // This was an early retry, made because no peer ran the group. It does not lengthen the ban.
             Some(before) if now.since(before.at) < barred(retries, before.times) => before.times,
             Some(before) if now.since(before.at) < barred(retries, before.times) * 2 => before.times.saturating_add(1),
             _ => 1,
@@ -81,25 +81,25 @@ impl Failures {
         self.on_trial = true;
     }
 
-    /// When a node that gave it up may have it again, while another one serves.
+    /// Returns the end of the ban, which applies while a peer runs the group.
     pub(crate) fn barred_until(&self, retries: &Retries) -> Option<Moment> {
         self.given_up.map(|g| g.at + barred(retries, g.times))
     }
 
-    /// When it is tried here again while nobody serves it. Counted from the beginning of the last try: what ran for a while,
-    /// or took long to fail, has waited.
+    /// Returns the time of the next retry while no node runs the group. The delay counts from the start of the last
+    /// attempt, so a slow failure needs no extra wait.
     pub(crate) fn next_try(&self) -> Moment {
         let pause = if self.row > 1 { doubled(PAUSE, self.row - 1).min(PAUSE_MAX) } else { Duration::ZERO };
         self.begun.map_or(Moment::default(), |begun| begun + pause)
     }
 
-    /// When it was given up last.
+    /// Returns the start of the latest ban.
     pub(crate) fn given_up_at(&self) -> Option<Moment> {
         self.given_up.map(|g| g.at)
     }
 }
 
-/// How long it is barred after having been given up this many times.
+/// Returns the duration of the ban after `times` consecutive bans.
 fn barred(retries: &Retries, times: u32) -> Duration {
     doubled(retries.within.max(BAR_MIN), times)
 }
@@ -115,7 +115,7 @@ mod tests {
         Moment::from_ms(s * 1000)
     }
 
-    /// It had run for a second.
+    /// Records a failure at second `s`, after one second of running.
     fn fails(failures: &mut Failures, retries: &Retries, s: u64) -> (u32, bool) {
         failures.note(retries, at(s.saturating_sub(1)), at(s))
     }
@@ -126,10 +126,10 @@ mod tests {
         for (s, count) in [(0, 1), (300, 2), (500, 3)] {
             assert_eq!(fails(&mut failures, &RETRIES, s), (count, true));
         }
-        // The first has aged out, the others have not.
+        // Only the first failure has left the window.
         assert_eq!(fails(&mut failures, &RETRIES, 600), (3, true));
         assert_eq!(fails(&mut failures, &RETRIES, 700), (4, false));
-        // A failure that was one too many does not push the others out of the window.
+        // A failure above the limit does not reset the count.
         assert_eq!(fails(&mut failures, &RETRIES, 800), (4, false));
         assert_eq!(fails(&mut failures, &RETRIES, 2000), (1, true));
     }
@@ -172,14 +172,14 @@ mod tests {
         let mut now = at(1000);
         for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {
             failures.give_up(&RETRIES, "it ended", now);
-            // Tried before its time, as the last resort, it is barred no longer than before.
+            // A failed early retry does not lengthen the ban.
             now = now + Duration::from_secs(1);
             failures.give_up(&RETRIES, "it ended", now);
             let next = failures.barred_until(&RETRIES).unwrap();
             assert_eq!(next.since(now), Duration::from_secs(wanted));
             now = next;
         }
-        // Twice as long as it was barred without another failure: as if it had never failed.
+        // After twice the ban's duration without a failure, the backoff resets.
         let quiet = now + Duration::from_secs(600 * 128);
         failures.give_up(&RETRIES, "it ended", quiet);
         assert_eq!(failures.barred_until(&RETRIES).unwrap().since(quiet), Duration::from_secs(600));

@@ -1,5 +1,5 @@
-//! Groups that follow a leader (`#@ follow=`): whether this node leads, by the page that hands asks, and when the group goes for that.
-//! Not here: whether another node may take it (safety.rs).
+//! Groups that follow an application's leader (`#@ follow=`). The hands process polls the leader check; its result
+//! decides where the group runs.
 
 use super::{Group, State};
 use crate::clock::Clock;
@@ -11,32 +11,33 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A clear no must last this long before the group is let go although nobody else leads: a program that was just started says no until it
-/// knows that it leads.
+/// If no peer leads, the check must report "not the leader" for this long before the group is stopped. An application
+/// that has just started reports that until it knows its role.
 const LASTS: Duration = Duration::from_secs(10);
 
-/// What its page says on this node.
+/// The latest result of a group's leader check on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Following {
     pub(crate) lead: Lead,
     since: Moment,
-    /// For people.
+    /// The check's response, for messages.
     said: String,
 }
 
 impl Group {
-    /// Without a clear yes this node is not to take it.
+    /// Returns whether this node must not take the group, because it is not known to be the leader.
     pub(crate) fn lacks_lead(&self) -> bool {
         let here = matches!(self.state, State::Held(_) | State::Found(_));
         self.settings.follows && !here && self.following.lead != Lead::Here
     }
 
-    /// What is waited for, where nothing else keeps it from running here.
+    /// Returns the message for a group that waits for this node to become the leader.
     pub(crate) fn awaits_lead(&self) -> Option<String> {
-        self.lacks_lead().then(|| format!("waits until this node leads: {}", self.lead_said()))
+        self.lacks_lead().then(|| format!("waiting for this node to become the leader: {}", self.lead_said()))
     }
 
-    /// Why it has to leave this node; `another`: another node leads, and would take it. An unclear answer alone moves nothing.
+    /// Returns the check's response if the group must leave this node. `another` means that a peer leads and can take
+    /// over. An unclear result alone never moves the group.
     pub(crate) fn loses_lead(&self, another: bool, clock: &Clock) -> Option<String> {
         let goes = match self.following.lead {
             Lead::Here => false,
@@ -47,7 +48,7 @@ impl Group {
     }
 
     fn lead_said(&self) -> &str {
-        if self.following.said.is_empty() { "its page was not asked yet" } else { &self.following.said }
+        if self.following.said.is_empty() { "the leader check has not run yet" } else { &self.following.said }
     }
 
     pub(crate) fn follow_status(&self) -> Option<FollowStatus> {
@@ -57,7 +58,7 @@ impl Group {
 }
 
 impl Cluster {
-    /// Its page says something else than before.
+    /// Records a new result of the leader check.
     pub(crate) fn followed(&mut self, id: GroupId, lead: Lead, said: String) {
         let now = self.clock.now;
         let Some(group) = self.groups.iter_mut().find(|group| group.settings.id == id) else { return };

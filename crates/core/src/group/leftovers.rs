@@ -1,6 +1,7 @@
-//! What the previous daemon left running here when it was killed, addresses and all: kept where nobody else can have taken
-//! it meanwhile, given up where that is not known before the addresses expire (decisions/0017).
-//! Not here: what makes it safe (safety.rs), looking what runs (hands).
+//! Adopts or stops a leftover: a group that the previous daemon left running, with its service addresses.
+//!
+//! The group is kept if no peer can have taken it over. It is stopped if that is still unknown when the addresses
+//! expire (decision 17).
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -9,16 +10,16 @@ use crate::group::safety::{self, Doubt, SafeToTake};
 use crate::names::NodeName;
 use crate::peer::{Dialect, Presence};
 
-/// What becomes of it.
+/// The action to take for a leftover group.
 enum Fate {
     Keep(SafeToTake),
-    /// Somebody has not been heard yet.
+    /// A peer's heartbeat or a probe result is still missing.
     Wait,
     GiveUp(String),
 }
 
 impl Cluster {
-    /// One step of a group that is neither ours nor nobody's; true when there was one.
+    /// Adopts or stops a leftover group once that can be decided. Returns true if its state changed.
     pub(crate) fn settle_leftover(&mut self, index: usize) -> bool {
         if self.groups[index].leftover().is_none() || self.clock.stalls.draining || !self.life.hands.up {
             return false;
@@ -43,47 +44,54 @@ impl Cluster {
         let Some(leftover) = group.leftover() else { return Fate::Wait };
         let id = group.settings.id;
         let holder = self.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
-        // Both may have served before, each for itself. A node that has not looked yet says that it is unable.
+        // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
+        // not inspected the group yet claims `Unable`.
         let twin = self.peers.values().find(|p| {
             let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
             found && p.life.proof.given && !p.life.lags && placement::goes_first(&group.settings, self, p)
         });
         if let Some(twin) = twin {
-            return Fate::GiveUp(format!("left over from before this node joined, and {} has it as well", twin.name));
+            return Fate::GiveUp(format!(
+                "left over from before the daemon started, and it also runs on {}",
+                twin.name
+            ));
         }
         if self.is_maintained(id) && holder.is_none() {
-            // Nobody takes it meanwhile, so there is no hurry.
+            // No peer takes over during maintenance, so the group can wait instead of being stopped.
             let proof = safety::examine_leftover(self, index, self.has_waited());
-            return proof.ok().filter(|_| !self.clock.due(leftover.until)).map_or(Fate::Wait, Fate::Keep);
+            return match proof {
+                Ok(proof) if !self.clock.due(leftover.until) => Fate::Keep(proof),
+                _ => Fate::Wait,
+            };
         }
-        let left = |why: &str| Fate::GiveUp(format!("left over from before this node joined, and {why}"));
+        let left = |why: &str| Fate::GiveUp(format!("left over from before the daemon started, and {why}"));
         match self.fitness(index) {
             Fitness::Fit if group.settings.rank(&self.settings.me).is_some() => {}
-            Fitness::Fit => return left("it does not belong here"),
-            Fitness::NoCarrier => return left("there is no carrier on the interface of its address"),
+            Fitness::Fit => return left("the configuration does not allow it on this node"),
+            Fitness::NoCarrier => return left("the interface of its service address has no carrier"),
             Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
         }
-        // The old protocol has no word for it.
+        // The legacy protocol cannot express the adoption of a running group.
         if let Some(old) = self.peers.values().find(|p| p.life.dialect == Dialect::Heartbeat) {
-            return left(&format!("{} is a Heartbeat, which has to be asked for it anew", old.name));
+            return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", old.name));
         }
         if let Some(holder) = holder {
-            return left(&format!("{} has it by now", holder.name));
+            return left(&format!("{} has taken it over", holder.name));
         }
         match safety::examine_leftover(self, index, self.has_waited()) {
             Ok(proof) if !self.clock.due(leftover.until) => Fate::Keep(proof),
-            Ok(_) => left("its address has expired by now"),
+            Ok(_) => left("its service address has expired"),
             Err(doubt) if self.clock.due(leftover.until) => left(&why_unknown(&doubt)),
             Err(_) => Fate::Wait,
         }
     }
 
-    /// By then every living node has sent a beat, unless it was lost.
+    /// Returns whether every live peer has had time to send a heartbeat since this daemon started.
     fn has_waited(&self) -> bool {
         self.clock.due(self.life.started + self.patience())
     }
 
-    /// Is the wire asked for a group that is here already? While somebody is not heard, who may have it too.
+    /// Returns whether a leftover group needs ARP probes, because a peer that may also run it has sent no claim for it.
     pub(crate) fn asks_for_leftover(&self, index: usize) -> bool {
         let left = self.groups.get(index).is_some_and(|g| g.here() == ClaimState::Stopping && g.leftover().is_some());
         left && self
@@ -94,9 +102,9 @@ impl Cluster {
 }
 
 fn why_unknown(doubt: &Doubt) -> String {
-    let of = |node: &NodeName| format!("{node} did not say in time that it has not taken it");
+    let of = |node: &NodeName| format!("{node} did not confirm in time that it has not taken over");
     match doubt {
-        Doubt::NotYetHeard { node } => format!("{node} is not heard, and may have taken it"),
+        Doubt::NotYetHeard { node } => format!("{node} is unreachable and may have taken over"),
         Doubt::NotConfirmed { by } | Doubt::WishedBy { by } | Doubt::Held { by } => of(by),
         other => other.to_string(),
     }

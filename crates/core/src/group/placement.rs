@@ -1,5 +1,4 @@
-//! Where a group should run, from what this node knows. Pure functions: nothing changes by them.
-//! Not here: whether it is safe (safety.rs), the steps themselves (steps.rs).
+//! Decides where a group should run. These functions change no state. See safety.rs for whether a start is safe.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -13,30 +12,31 @@ use crate::settings::{Failback, GroupSettings};
 use crate::status::Verdict;
 use std::cmp::{Ordering, Reverse};
 
-/// What to do about a group that we hold.
+/// The decision for a group that runs on this node.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Keep {
     Stay,
     Go { reason: Move, to: Option<NodeName> },
 }
 
-/// What to do about a group that we do not hold.
+/// The decision for a group that does not run on this node.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Somebody else has it or should have it.
+    /// Another node runs the group, or should.
     Leave,
-    /// It should be ours; `of` is the holder who is asked for it.
+    /// This node should run the group. `of` is the active node that is asked to release it.
     Wish { of: Option<NodeName> },
 }
 
-/// Place in the order of preference; nodes outside the list come last.
+/// Returns the node's position in the order of preference. Nodes that are not listed come last.
 pub(crate) fn rank(settings: &GroupSettings, node: &NodeName) -> usize {
     settings.rank(node).unwrap_or(usize::MAX)
 }
 
-/// Does the peer go before this node, where both have the same right to the group? By the order of preference; nodes whose
-/// files differ know no common one, so those with the lower digest of them go first. That is one order of all nodes, and
-/// each two of them compute it alike: among several that wish exactly one gives way to nobody.
+/// Breaks a tie: returns whether the peer has priority over this node for the group.
+///
+/// The order of preference decides. Nodes with different configurations share no such order, so the lower configuration
+/// digest wins. All nodes compute the same total order, so exactly one candidate wins.
 pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Peer) -> bool {
     let place = |name| (rank(settings, name), name);
     match peer.life.beat.as_ref().map(|beat| beat.configuration.cmp(&cluster.announced_digest())) {
@@ -46,33 +46,35 @@ pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Pee
     }
 }
 
-/// Among several without a majority a silent one keeps all others from taking anything (safety.rs): what is let go would run nowhere.
+/// Returns whether an unreachable peer blocks every start, as it does among more than two nodes without quorum. A group
+/// released in that state would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     let silent = |peer: &Peer| matches!(peer.presence, Presence::NeverHeard | Presence::Dead(_));
     !cluster.judges_silence() && cluster.peers.values().any(silent)
 }
 
-/// The best living node but this one that may take the group.
+/// Returns the most preferred live peer that can take the group.
 pub(crate) fn successor(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     let fit = |name: &&NodeName| cluster.peers.get(*name).is_some_and(|p| p.would_take(group.settings.id));
     group.settings.nodes.iter().find(fit).filter(|_| !nobody_may_take(cluster)).cloned()
 }
 
-/// Would the group come to this node if that peer were gone? Of three nodes only that one asks the wire for it: two that ask
-/// take each other for its owner.
+/// Returns whether this node would take the group if the peer `gone` failed.
+///
+/// Only that node sends ARP probes: two probing nodes would each mistake the other for the active node.
 pub(crate) fn is_next(group: &Group, gone: &Peer, cluster: &Cluster) -> bool {
     let (me, id) = (&cluster.settings.me, group.settings.id);
     let takes = |node: &&NodeName| **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id));
     cluster.settings.is_pair() || group.settings.nodes.iter().find(takes) == Some(me)
 }
 
-/// Rules for a holder, the strongest first.
+/// Decides whether a running group stays on this node. The rules are in order of priority.
 pub(crate) fn keep(group: &Group, fitness: Fitness, cluster: &Cluster) -> Keep {
     let id = group.settings.id;
     if let Some(rival) = better_rival(group, cluster) {
         return Keep::Go { reason: Move::Conflict, to: Some(rival.name.clone()) };
     }
-    // Two owners are worse than anything; everything else waits.
+    // Maintenance blocks every move except the resolution of a split brain, which is handled above.
     if cluster.is_maintained(id) {
         return Keep::Stay;
     }
@@ -81,7 +83,7 @@ pub(crate) fn keep(group: &Group, fitness: Fitness, cluster: &Cluster) -> Keep {
         return Keep::Go { reason: Move::Leaving, to: successor };
     }
     if cluster.clock.stalls.draining || nobody_may_take(cluster) {
-        // The receiver may have said goodbye, or died, in what follows.
+        // After a stall, the queued messages may still show that the target has shut down or died.
         return Keep::Stay;
     }
     if let Some(to) = group.ordered_to().cloned().or_else(|| asked_by(group, cluster))
@@ -110,19 +112,20 @@ pub(crate) fn keep(group: &Group, fitness: Fitness, cluster: &Cluster) -> Keep {
     Keep::Stay
 }
 
-/// The node that would take the group and reaches most outside the cluster, if that is more than this one does.
+/// Returns the eligible peer that reaches the most hosts outside the cluster, if it reaches more than this node.
 pub(crate) fn ahead(group: &Group, cluster: &Cluster) -> Option<(NodeName, Outreach)> {
     let outreach = |name| {
         let peer = cluster.peers.get(name).filter(|p| p.would_take(group.settings.id))?;
         cluster.outreach(peer, group).filter(|outreach| outreach.more() > 0)
     };
-    // Of equal ones the first in the list.
+    // `max_by_key` returns the last maximum, so iterate in reverse to let the preferred node win a tie.
     let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, outreach(name)?)));
     let best = all.max_by_key(|(_, outreach)| outreach.more());
     best.map(|(name, outreach)| (name.clone(), outreach))
 }
 
-/// Was the group released to a node that turned out to have no carrier either, or has our own come back first?
+/// Returns whether a release caused by carrier loss is obsolete: our carrier is back, or the target cannot run the
+/// group either.
 pub(crate) fn word_is_void(group: &Group, fitness: Fitness, cluster: &Cluster) -> bool {
     let unfit = |p: &Peer| p.is_alive() && p.life.beat.is_some() && !p.is_fit(group.settings.id);
     let State::Idle(gift) = &group.state else { return false };
@@ -130,8 +133,10 @@ pub(crate) fn word_is_void(group: &Group, fitness: Fitness, cluster: &Cluster) -
     gift.uncabled && (fitness == Fitness::Fit || to.is_some_and(unfit))
 }
 
-/// Another node that holds the group too and wins: the higher epoch, and of equal ones the better place. Both sides compute the
-/// same winner. That is the node that started it last, unless the other one raises its epoch (conflict.rs).
+/// Returns a peer that also runs the group and wins the conflict, by a higher epoch or else by priority.
+///
+/// Both sides compute the same winner: the node that started the group last, unless the other raises its epoch
+/// (conflict.rs).
 pub(super) fn better_rival<'a>(group: &Group, cluster: &'a Cluster) -> Option<&'a Peer> {
     let id = group.settings.id;
     let holders = cluster.peers.values().filter_map(|p| Some((p, p.claim(id)?)));
@@ -144,8 +149,10 @@ pub(super) fn better_rival<'a>(group: &Group, cluster: &'a Cluster) -> Option<&'
         .next()
 }
 
-/// Another node that holds the group beside us. A node that has just joined looks before it says idle, and is no rival
-/// for that; but one that was a rival stays one until nothing of the group is left there.
+/// Returns a peer that runs the group at the same time as this node.
+///
+/// A `Stopping` claim starts no conflict, because every node sends it until its first inspection. A known conflict,
+/// however, lasts until the peer has stopped the group completely.
 pub(crate) fn rival(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     let id = group.settings.id;
     let runs = |p: &&Peer| p.claim(id).is_some_and(|c| c.state.runs());
@@ -158,7 +165,7 @@ pub(crate) fn rival(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     cluster.peers.values().find(runs).map(|p| p.name.clone()).or_else(known)
 }
 
-/// A peer whose wish names us as the one to give.
+/// Returns a peer that asks this node to release the group to it.
 fn asked_by(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     let asks = |p: &&Peer| {
         p.claim(group.settings.id)
@@ -167,13 +174,13 @@ fn asked_by(group: &Group, cluster: &Cluster) -> Option<NodeName> {
     cluster.peers.values().find(asks).map(|p| p.name.clone())
 }
 
-/// A group goes home at the hearing of a beat from there: what is released to a home that has just died runs nowhere until
-/// its dead time is over.
+/// Returns whether the group fails back. That happens only right after a message from the home node: releasing to a
+/// node that has just died would cause an outage of one deadtime.
 fn goes_home(group: &Group, cluster: &Cluster) -> bool {
     let heard = |home: &Peer| home.heard.last == Some(cluster.clock.now);
     let pause = |home: &NodeName| group.others.crashes.pause(home, cluster.deadtime(), cluster.clock.now);
     let stable = group.settings.home().map_or(cluster.deadtime(), pause);
-    // One that was moved because of what answers it waits as long as it would to be moved for that again.
+    // If the group was moved for reachability, the backoff of those moves also delays the failback.
     let stable = stable.max(group.reach.pause(cluster.keepalive() * 3, cluster.deadtime(), cluster.clock.now));
     cluster.settings.failback != Failback::Off
         && !group.settings.follows
@@ -183,8 +190,8 @@ fn goes_home(group: &Group, cluster: &Cluster) -> bool {
         && group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(heard)
 }
 
-/// The home node is back within deadtime, and the start that fast failure detection began here has not finished. To finish it and
-/// fail back later would cost two starts, where deadtime alone costs one.
+/// Returns whether to cancel a start caused by fast failure detection, because the home node is back within deadtime.
+/// Finishing it and failing back later would cost two starts instead of one.
 fn is_failover_needless(group: &Group, cluster: &Cluster) -> bool {
     let Some(home) = cluster.partner().filter(|peer| Some(&peer.name) == group.settings.home()) else { return false };
     let is_early = |silent: Silent| {
@@ -200,13 +207,13 @@ fn is_failover_needless(group: &Group, cluster: &Cluster) -> bool {
         && !group.others.crashes.knows(&home.name)
 }
 
-/// A node may be dead long before its dead time is over; nothing is given away to one that has missed a beat, nor to one
-/// whose last word came from another life: what was known of it before may be over.
+/// Returns whether the peer has missed a heartbeat or seems to have restarted. No group is released to such a peer: it
+/// may already be dead, or its claims may be out of date.
 fn is_silent(peer: &Peer, cluster: &Cluster) -> bool {
     peer.candidate.is_some() || peer.heard.silence.lasting(cluster.clock.now) > cluster.patience()
 }
 
-/// Rules for a node that does not hold the group.
+/// Decides whether this node should request a group that it does not run.
 pub(crate) fn reach(group: &Group, fitness: Fitness, cluster: &Cluster) -> Reach {
     let id = group.settings.id;
     if cluster.life.is_leaving() || fitness != Fitness::Fit || group.settings.rank(&cluster.settings.me).is_none() {
@@ -222,11 +229,11 @@ pub(crate) fn reach(group: &Group, fitness: Fitness, cluster: &Cluster) -> Reach
     Reach::Leave
 }
 
-/// The node that should take a free group: the one it was released to, else the one that ran it last, else the best fit
-/// living node.
+/// Returns the node that should start a stopped group: the one it was released to, else the one that ran it last, else
+/// the most preferred eligible node.
 ///
-/// After a split two nodes may each have released it to the other in the same epoch. All nodes must then follow the
-/// same one of the two words, or each would wait for the other for ever: the one of the releaser with the better place.
+/// After a partition, two nodes may each have released the group to the other in the same epoch. To avoid a deadlock,
+/// all nodes follow the release of the more preferred node.
 fn chosen<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let id = group.settings.id;
     let usable =
@@ -245,8 +252,9 @@ fn chosen<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
     latest.filter(|name| usable(name)).or_else(|| last_active(group, cluster)).or(steady).or(first)
 }
 
-/// The node to which a group returns if nobody has started it since that node was cut off. A peer shows that by its wish.
-/// An older peer that goes first does not give way, and gets the group.
+/// Returns the node that stopped the group when it was cut off, if no node has started it since. A peer signals this
+/// with a `Want` claim in the same epoch. A peer of an older version that has priority ignores this rule, and gets the
+/// group.
 fn last_active<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let peer = cluster.partner().filter(|peer| cluster.settings.continuity && !peer.life.files_differ)?;
     let (id, epoch) = (group.settings.id, group.epochs.known);
@@ -267,41 +275,43 @@ fn last_active<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeNam
         .map(|(node, _)| node)
 }
 
-/// A node whose files differ may think that the group belongs to another one, even to us: it counts only while it wishes
-/// for the group itself, and of two that wish one goes first.
+/// Returns whether the node `name` is a candidate for the group.
+///
+/// A peer with a different configuration may expect another node to start the group. It counts only while it claims
+/// `Want`; if this node does too, priority decides.
 fn would_have_it(name: &NodeName, group: &Group, cluster: &Cluster) -> bool {
     let Some(peer) = cluster.peers.get(name).filter(|p| p.life.files_differ) else { return true };
     let wishes = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
-    // One that has not heard our wish may yet give way to it; two that each gave way at once would go on like that.
+    // Give way only after the peer has seen our `Want`. Otherwise both nodes could withdraw at once, again and again.
     let insists = || group.wished_at().is_none_or(|said| cluster.has_reached(peer, said));
     wishes && (group.here() != ClaimState::Want || goes_first(&group.settings, cluster, peer) && insists())
 }
 
-/// A node that was there before this one began its life wishes for the group. It may know why it does: we may have
-/// crashed with it. One of which we know the same has no such right.
+/// Returns whether to leave the group to a peer that wants it and has been up for longer. That peer may know that this
+/// node crashed while running the group. A peer that has crashed with it too gets no such priority.
 fn yields(group: &Group, cluster: &Cluster) -> bool {
     let id = group.settings.id;
     let wishes = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
-    // It has heard this life of ours, so it is no recording.
+    // The peer must have acknowledged this incarnation, which rules out replayed heartbeats.
     let lives = |p: &Peer| p.is_fit(id) && cluster.has_reached(p, cluster.voice.first());
     let elder = |p: &Peer| group.others.elders.contains(&p.name) && !group.others.crashes.knows(&p.name);
     cluster.peers.values().any(|p| lives(p) && elder(p) && wishes(p))
 }
 
-/// Has a person sent it here, past a home that lives? Then it stays, whatever is remembered of that home.
+/// Returns whether an operator moved the group here while its home node is alive. Such a group does not fail back.
 pub(crate) fn is_sent_here(group: &Group, proof: &SafeToTake, cluster: &Cluster) -> bool {
     is_home_alive(group, cluster) && (group.is_ordered_here() || proof.is_by_hand())
 }
 
-/// Another node is its home, and there.
+/// Returns whether the group's home node is a peer and is alive.
 pub(crate) fn is_home_alive(group: &Group, cluster: &Cluster) -> bool {
     group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(Peer::is_alive)
 }
 
-/// Did the group come to us because its home could not run it (then it goes back by itself), or because somebody asked?
+/// Returns whether this node takes the group because its home node cannot run it, so that it should fail back later.
 pub(crate) fn failback_due(group: &Group, cluster: &Cluster) -> bool {
     let Some(home) = group.settings.home().filter(|h| *h != &cluster.settings.me) else { return false };
-    // A home that crashed with it and is held down for that is fit, and still owed its group.
+    // A home node that is held down after crashes reports `Fit`, but is still owed the failback.
     group.others.crashes.hold_down(home, cluster.settings.failback, cluster.deadtime(), cluster.clock.now)
         || !cluster.peers.get(home).is_some_and(|p| p.is_fit(group.settings.id))
 }

@@ -1,39 +1,39 @@
-//! What one group knows of the wire: the rounds of questions who has its addresses, and the answer that counts.
-//! Not here: when a round is wanted (group/probing.rs), asking (hands).
+//! The state of the ARP probes for one group's service addresses. See probing.rs for when they are sent.
 
 use crate::question::Wire;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// After an answer the next round: soon while the address may just be expiring, later when that takes long.
+/// The delay before the next round after a host has answered. It is short at first, as the address may be about to
+/// expire.
 const AGAIN: Duration = Duration::from_millis(200);
 const AGAIN_LATER: Duration = Duration::from_secs(1);
-/// After an answer that proves nothing.
+/// The delay before the next round after an inconclusive result.
 const AGAIN_USELESS: Duration = Duration::from_secs(5);
-/// Hands may overrun a round by this much. Then it is asked again.
+/// The time by which the hands process may overrun a round before the request is repeated.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What one group knows of the wire.
+/// The running round of ARP probes for one group, and the latest result.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Probes {
-    /// A round is under way since then.
+    /// The start time of the running round.
     pub(crate) asked: Option<Moment>,
-    /// It began before something that made it worthless. Its end is waited for all the same: a cable that flaps begins one
-    /// round after the other, and never two at a time.
+    /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
+    /// never causes overlapping rounds.
     pub(crate) void: bool,
     pub(crate) answer: Option<(Moment, Wire)>,
-    /// Nobody answered in the last round, but in the one before it: asked once more at once, as a network that is slow for
-    /// a moment looks the same.
+    /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
+    /// same.
     pub(crate) fell_silent: bool,
-    /// The verdict of the node that is suspected, or its expected moment.
+    /// The time at which probing began.
     pub(crate) since: Option<Moment>,
     pub(crate) told: Option<Wire>,
 }
 
 impl Probes {
-    /// When the next round is due, if one is wanted.
+    /// Returns when the next round is due. `span` is the duration of a round.
     pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
         if let Some(asked) = self.asked {
             return asked + span + PATIENCE;
@@ -49,17 +49,17 @@ impl Probes {
         }
     }
 
-    /// When it was first asked, and when the answer came that counts now.
+    /// Returns the times of the first probe and of the current result.
     pub(crate) fn asked_and_answered(&self) -> Option<(Moment, Moment)> {
         self.since.zip(self.answer.as_ref().map(|(at, _)| *at))
     }
 
-    /// Whatever came before proves nothing now.
+    /// Discards all results, including that of the running round.
     pub(crate) fn forget(&mut self) {
         *self = Probes { asked: self.asked, void: self.asked.is_some(), ..Probes::default() };
     }
 
-    /// Hands is gone, and the round with it.
+    /// Abandons the running round, because the hands process has exited.
     pub(crate) fn lose_round(&mut self) {
         (self.asked, self.void) = (None, false);
     }

@@ -1,6 +1,7 @@
-//! When the wire is asked who has the addresses of a group: from the first suspicion on, in rounds that end about when the
-//! verdict falls, so that asking costs the takeover nothing; and after the verdict as long as somebody answers.
-//! Not here: asking (hands), what an answer means for the takeover (safety.rs).
+//! Schedules the ARP probes that check whether another host has a group's service addresses.
+//!
+//! Probing starts when a peer is suspected, and the round ends about when the peer is declared dead, so it does not
+//! delay the failover. It continues for as long as a host answers. See safety.rs for how the result is used.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -12,32 +13,32 @@ use crate::question::{ArpTest, Known, Probing, Question, Wire};
 use crate::time::{Moment, ms};
 use std::time::Duration;
 
-/// A round of three questions takes a quarter of the verdict time, and no longer than this.
+/// The longest duration of a round of three probes. Below this limit, a round takes a quarter of the failure timeout.
 const ROUND_MAX: Duration = Duration::from_millis(600);
-/// How long a round takes, and how long before the verdict the first one begins.
+/// Returns the duration of a round, and how long before the failure timeout `limit` the first one begins.
 fn spans(limit: Duration) -> (Duration, Duration) {
     let span = ROUND_MAX.min(limit / 4);
     (span, span + span / 3)
 }
 
-/// The rounds in which the wire is asked for what a silent node may have left.
+/// The schedule of ARP probes for the groups of a silent peer.
 #[derive(Debug, Clone, Copy)]
 struct Rounds {
     span: Duration,
     first: First,
 }
 
-/// When the first one begins.
+/// The start of the first round of probes.
 #[derive(Debug, Clone, Copy)]
 enum First {
-    /// With the question whether that machine has power, or when the right to its addresses has ended.
+    /// At a fixed time: together with the host probe, or when the peer's service addresses expire.
     At(Moment),
-    /// This long before the verdict, which comes after that silence if it comes before deadtime.
+    /// This long before the failure timeout. The second field is that timeout, if it is shorter than deadtime.
     Before(Duration, Option<Duration>),
 }
 
 impl Cluster {
-    /// The setting of the group, unless the network would answer for a dead machine too.
+    /// Returns the group's probe mode, or `Off` if the network answers ARP from a cache, even for a dead host.
     pub(crate) fn probing(&self, group: &Group) -> Probing {
         let is_cached = self.media.arp_cached.iter().any(|interface| group.settings.interfaces.contains(interface));
         if is_cached { Probing::Off } else { group.settings.probe }
@@ -45,7 +46,10 @@ impl Cluster {
 
     pub(crate) fn arp_tested(&mut self, ArpTest { interface, node, answered_by, cached }: ArpTest) {
         let is_needed = self.groups.iter().any(|group| group.settings.interfaces.contains(&interface));
-        let Some(peer) = self.peers.get_mut(&node).filter(|_| is_needed) else { return };
+        if !is_needed {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.hardware_addresses.insert(interface.clone(), answered_by);
         if cached {
             self.media.arp_cached.insert(interface);
@@ -54,13 +58,13 @@ impl Cluster {
         }
     }
 
-    /// What the wire said about a group, as far as it counts now.
+    /// Returns the result of the group's ARP probes, if it is still valid.
     pub(crate) fn wire(&self, index: usize) -> Known<'_> {
         let Some(group) = self.groups.get(index).filter(|g| self.probing(g) != Probing::Off) else {
             return Known::Unasked;
         };
         match &group.wire.answer {
-            // Somebody may have taken it since.
+            // An old "no reply" is not valid: a host may have taken the address since.
             Some((at, Wire::Silent)) if self.clock.now.since(*at) > self.rounds().span => Known::Asking,
             Some((_, wire)) => Known::Said(wire),
             None if group.settings.probe == Probing::Warn => Known::Unasked,
@@ -77,13 +81,13 @@ impl Cluster {
         Rounds { span, first: First::Before(before, early) }
     }
 
-    /// Is this what keeps this node from taking the group?
+    /// Returns whether a reply to an ARP probe prevents this node from taking the group.
     pub(crate) fn is_kept_off_by_wire(&self, index: usize) -> bool {
         let heeds = self.groups.get(index).is_some_and(|g| g.settings.probe == Probing::On);
         heeds && matches!(self.wire(index), Known::Said(Wire::Answered { .. }))
     }
 
-    /// Since when another node is suspected of being dead, if it is and this node would take that group.
+    /// Returns the time from which the group's addresses should be probed, or `None` if no probe is needed.
     fn suspected_since(&self, index: usize, rounds: Rounds) -> Option<Moment> {
         let group = self.groups.get(index)?;
         if self.asks_for_leftover(index) && group.settings.probe != Probing::Off && self.life.hands.up {
@@ -93,13 +97,13 @@ impl Cluster {
         if self.probing(group) == Probing::Off || !free || !self.life.hands.up || self.clock.stalls.draining {
             return None;
         }
-        // Where it failed it is tried again as soon as nobody else serves it.
+        // Probe for a failed group too: it is retried here as soon as no peer runs it.
         if !matches!(self.fitness(index), Fitness::Fit | Fitness::Failed)
             || group.settings.rank(&self.settings.me).is_none()
         {
             return None;
         }
-        // Of two nodes that probe, one gives way. It must not be the one that has the quorum.
+        // When two nodes probe at once, one gives way. A node without quorum must not push aside the node that has it.
         if self.lacks_quorum() {
             return None;
         }
@@ -135,14 +139,14 @@ impl Cluster {
         }
     }
 
-    /// Begins the rounds that are due.
+    /// Starts the rounds of ARP probes that are due.
     pub(crate) fn ask_the_wire(&mut self) {
         let (now, rounds) = (self.clock.now, self.rounds());
         for index in 0..self.groups.len() {
             let since = self.suspected_since(index, rounds).filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else { continue };
             if since.is_none() {
-                // A round that is still under way after the start says who else has the address then.
+                // Let a round finish after the group has started: its result can reveal an address conflict.
                 if !group.here().runs() {
                     group.wire.forget();
                 }
@@ -157,7 +161,7 @@ impl Cluster {
         }
     }
 
-    /// A round has ended.
+    /// Handles the result of a round of ARP probes.
     pub(crate) fn probed(&mut self, group: GroupId, wire: Wire) {
         let now = self.clock.now;
         let Some(index) = self.index_of(group) else { return };
@@ -173,7 +177,7 @@ impl Cluster {
             return;
         }
         let news = wire != Wire::Silent && group.wire.told.as_ref() != Some(&wire);
-        // Where it keeps this node from taking the group, the refusal tells it.
+        // A reply that blocks the takeover needs no event of its own: the refusal reports it.
         let news = news && (held || group.settings.probe == Probing::Warn || matches!(wire, Wire::Useless { .. }));
         let (id, key) = (group.settings.id, group.settings.key.clone());
         if held {

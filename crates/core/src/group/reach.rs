@@ -1,27 +1,26 @@
-//! One group and the ping nodes: whether another node has reached more of them than this one long enough that the group
-//! goes there (what Heartbeat's ipfail was for; decisions/0018).
-//! Not here: which of them answer (node/pings.rs), to whom the group goes (placement.rs).
+//! Tracks whether a peer has reached more ping nodes than this node for long enough to move a group. This replaces
+//! Heartbeat's ipfail (decision 18).
 
 use crate::doubling::{doubled, forgotten_after};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// What one node knows of one group.
+/// The reachability history of one group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Reach {
-    /// Since when somebody else reaches more.
+    /// The time since which a peer has reached more hosts than this node.
     since: Option<Moment>,
-    /// The other node's lead in ping nodes when an operator sent the group here. That much does not move it
+    /// The peer's lead in ping nodes when an operator moved the group here. A lead up to this size does not move it
     /// back.
     accepted: u16,
-    /// How often it was moved for this lately, here or away, and when last.
+    /// The number of recent moves caused by reachability, in either direction.
     moves: u32,
     moved: Option<Moment>,
 }
 
 impl Reach {
-    /// What the best other node reaches more than this one now.
+    /// Records how many more hosts the best peer reaches than this node.
     pub(crate) fn note(&mut self, more: u16, deadtime: Duration, now: Moment) {
         if more > 0 {
             self.goes_on(deadtime, now);
@@ -33,24 +32,24 @@ impl Reach {
         }
     }
 
-    /// This node did not run for a while: an earlier difference may be over by now, and must last anew.
+    /// Restarts the timer after a stall, during which the peer's lead may have ended.
     pub(crate) fn excuse(&mut self) {
         self.since = None;
     }
 
-    /// The nodes differ, wherever the group runs: what goes on is not forgotten.
+    /// Keeps the backoff from resetting while the nodes still differ in reachability.
     pub(crate) fn goes_on(&mut self, deadtime: Duration, now: Moment) {
         if self.lately(deadtime, now) > 0 {
             self.moved = Some(now);
         }
     }
 
-    /// It was released to this node by one that reaches so much more, knowing it.
+    /// Tolerates a peer's lead of `more` hosts, because the group was moved here deliberately.
     pub(crate) fn accept(&mut self, more: u16) {
         (self.since, self.accepted) = (None, more);
     }
 
-    /// It was moved for this.
+    /// Records a move caused by reachability, which lengthens the backoff.
     pub(crate) fn note_move(&mut self, deadtime: Duration, now: Moment) {
         (self.moves, self.moved, self.since) = (self.lately(deadtime, now).saturating_add(1), Some(now), None);
     }
@@ -60,16 +59,17 @@ impl Reach {
         if lately { self.moves } else { 0 }
     }
 
-    /// How long a difference, or its end, must last; `usual`: where the group has not been moved for it lately.
+    /// Returns how long a change in reachability must last before the group moves. `usual` applies without recent
+    /// moves.
     pub(crate) fn pause(&self, usual: Duration, deadtime: Duration, now: Moment) -> Duration {
         match self.lately(deadtime, now) {
             0 => usual,
-            // Moved once, it waits for two dead times, then for four.
+            // Wait for two deadtimes after the first move, four after the second, and so on.
             moves => usual.max(doubled(deadtime, moves.saturating_add(1))),
         }
     }
 
-    /// When the group is to go, if nothing changes; `most`: no longer than that after the difference began.
+    /// Returns when the group moves if the peer keeps its lead. `most` caps the delay.
     pub(crate) fn due_at(&self, usual: Duration, most: Duration, deadtime: Duration, now: Moment) -> Option<Moment> {
         self.since.map(|since| since + self.pause(usual, deadtime, now).min(most))
     }

@@ -1,5 +1,5 @@
-//! Which node reaches more outside the cluster: by the ping nodes of the files, else by the neighbours that are asked while the
-//! two miss each other. Not here: who answers (node/pings.rs, node/outlook.rs), which group moves for that (placement.rs).
+//! Compares how many hosts outside the cluster each node reaches: the configured ping nodes, or else the neighbours
+//! that are probed while heartbeats fail on a service network.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -12,15 +12,15 @@ use crate::peer::Peer;
 use std::cmp::Ordering;
 use std::time::Duration;
 
-/// A difference must last this long before it counts, which is three rounds of questions: both nodes lose a host that dies, but not in
-/// the same moment. The router is asked every 150 ms, other neighbours in each seventh round.
+/// A difference must last for three probes, because the nodes do not notice a dead host at the same instant. The router
+/// is probed every 150 ms, other neighbours in every seventh round.
 const ROUTER_LASTS: Duration = Duration::from_millis(450);
 const NEIGHBOURS_LAST: Duration = Duration::from_millis(3150);
-/// In this many beats with ping nodes, and with neighbours.
+/// The number of heartbeat intervals for which a difference must last: for ping nodes, and below for neighbours.
 const BEATS: u32 = 3;
 const BEATS_OUTSIDE: u32 = 2;
 
-/// How many answer this node, and that one.
+/// The number of outside hosts that this node reaches, and the number that a peer reaches.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outreach {
     pub(crate) ours: u16,
@@ -28,7 +28,7 @@ pub(crate) struct Outreach {
     pub(crate) of: Host,
 }
 
-/// The kind of host that was asked. Of routers and neighbours any one counts.
+/// The kind of host that was probed. For routers and neighbours the count is 1 if any of them answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Host {
     Pings,
@@ -48,13 +48,13 @@ impl Outreach {
         }
     }
 
-    /// No longer is it borne, however often the group was moved for it. Where nobody is answered nobody is served either; of ping
-    /// nodes only some are missed.
+    /// Returns the cap on the backoff before a move. A node that reaches no neighbour serves no client, so that move
+    /// gets no backoff. Missing some ping nodes is less urgent.
     pub(crate) fn borne(self, keepalive: Duration) -> Duration {
         if self.of == Host::Pings { Duration::MAX } else { self.lasting(keepalive) }
     }
 
-    /// The least time that it must last.
+    /// Returns how long the difference must last before the group moves.
     pub(crate) fn lasting(self, keepalive: Duration) -> Duration {
         match self.of {
             Host::Pings => keepalive * BEATS,
@@ -65,7 +65,7 @@ impl Outreach {
 }
 
 impl Cluster {
-    /// As far as it is known of both.
+    /// Compares the reachability of this node and the peer. Returns `None` unless both are known.
     pub(crate) fn outreach(&self, peer: &Peer, group: &Group) -> Option<Outreach> {
         if let Some(ours) = self.pings.count() {
             return Some(Outreach { ours, theirs: peer.reached()?, of: Host::Pings });
@@ -79,14 +79,14 @@ impl Cluster {
         }
     }
 
-    /// Declares those dead that have not answered.
+    /// Declares ping nodes dead that have not answered within `deadping`.
     pub(crate) fn detect_pings(&mut self) {
         for node in self.pings.drop_silent(self.settings.deadping, &self.clock) {
             self.tell(Event::PingDead { node });
         }
     }
 
-    /// What the best other node that would take a group reaches beyond this one.
+    /// Records, for a running group, how many more hosts the best eligible peer reaches.
     pub(crate) fn watch_reach(&mut self, index: usize) {
         if self.groups[index].here() != ClaimState::Running {
             return;
@@ -96,7 +96,8 @@ impl Cluster {
         self.groups[index].reach.note(more, deadtime, now);
     }
 
-    /// A person wants the group here, even if another node reaches more ping nodes. Where nobody finds it no person is obeyed.
+    /// Lets an operator keep the group here although a peer reaches more ping nodes. An operator cannot override the
+    /// loss of all neighbours.
     pub(crate) fn accept_reach(&mut self, index: usize) {
         let ahead = placement::ahead(&self.groups[index], self).filter(|(_, outreach)| outreach.of == Host::Pings);
         if let Some((_, outreach)) = ahead {
@@ -104,8 +105,9 @@ impl Cluster {
         }
     }
 
-    /// A group is about to come here: from a node that reaches fewer, as that one gave it for this, or from one that
-    /// reaches more and gave it all the same. True when its home gave it for this, and is owed it.
+    /// Updates the reachability history when a peer releases the group to this node.
+    ///
+    /// Returns true if that peer is the home node and reaches fewer hosts, so that a failback is due later.
     pub(crate) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
         let (now, deadtime) = (self.clock.now, self.deadtime());
         let Some(giver) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };
@@ -114,9 +116,9 @@ impl Cluster {
         let reach = &mut self.groups[index].reach;
         match ours.cmp(&theirs) {
             Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),
-            // No operator is obeyed who sends it where nobody on its network is reached; it was given before that was known.
+            // Accept the peer's lead in ping nodes only. If this node reaches no neighbour, the group must move back.
             Ordering::Less if of == Host::Pings => reach.accept(theirs - ours),
-            // One without carrier reaches nobody either.
+            // The move had another cause, such as carrier loss, so it does not count towards the backoff.
             Ordering::Greater | Ordering::Less | Ordering::Equal => {}
         }
         ours > theirs && is_home

@@ -1,48 +1,48 @@
-//! Why a group leaves a node.
-//! Not here: whether it does (placement.rs).
+//! The reasons for stopping a group on this node, and their messages.
 
+use crate::cause::StopCause;
 use crate::names::NodeName;
 
-/// Why a group is to leave this node.
+/// The reason why a group leaves this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Move {
-    /// `standby`, `takeover` or `move`.
+    /// An operator ran `standby`, `takeover` or `move`.
     Operator,
-    /// Its home is back and stable.
+    /// The home node has recovered and is stable.
     Failback,
-    /// An interface of its addresses lost its carrier here.
+    /// The interface of a service address has lost its carrier.
     NoCarrier,
-    /// Fewer ping nodes answer this node than that one, for long enough.
+    /// This node has reached fewer ping nodes than a peer for long enough.
     Unreached { ours: u16, theirs: u16 },
-    /// Neighbours on the network of its address answer that node and not this one, for long enough.
+    /// For long enough, neighbours on the service network have answered the peer but not this node.
     CutOff,
-    /// It follows a leader, and this node does not lead; what its page said.
+    /// This node is no longer the leader. Contains the response of the leader check.
     Led(String),
-    /// This node is leaving.
+    /// This node is shutting down.
     Leaving,
     /// This node stalled until its addresses expired.
     Lapsed,
-    /// No other voice has answered this node for a lease.
+    /// This node's quorum lease has expired.
     Outvoted,
-    /// The other node has the right to its data.
+    /// The peer holds the write grant for the group's data.
     Outdated,
-    /// Another node holds it too and has the better claim.
+    /// A peer runs the group too, and wins the conflict.
     Conflict,
-    /// The node that ran it before came back and keeps it, and the two never served at once.
+    /// The previously active node is back and keeps the group. The two nodes never served at the same time.
     FailoverCancelled,
-    /// This node was cut off, and the peer has taken over or has not confirmed the opposite.
+    /// This node was cut off, and cannot rule out that the peer has taken over.
     Interrupted,
-    /// It failed here once too often; how.
+    /// The group failed too often on this node. Contains the last error.
     Failed(String),
 }
 
 impl Move {
-    /// What runs here is sound, and so is its address: nobody need notice the move.
+    /// Returns whether this is a switchover: services and addresses still work, so clients need not notice the move.
     pub(crate) fn is_planned(&self) -> bool {
         matches!(self, Move::Operator | Move::Failback | Move::Unreached { .. } | Move::Leaving)
     }
 
-    /// Another node has its addresses, or may have.
+    /// Returns whether a peer may already have the service addresses.
     pub(crate) fn is_loss(&self) -> bool {
         matches!(
             self,
@@ -55,27 +55,50 @@ impl Move {
         )
     }
 
-    pub(crate) fn sentence(&self, to: Option<&NodeName>) -> String {
-        let to = to.map_or_else(String::new, |n| format!(", to {n}"));
+    pub(crate) fn cause(&self) -> StopCause {
         match self {
-            Move::Operator => format!("asked for by the operator{to}"),
-            Move::Failback => format!("auto_failback: its home is back and stable{to}"),
-            Move::NoCarrier => format!("no carrier on the interface of its address{to}"),
+            Move::Operator => StopCause::Operator,
+            Move::Failback => StopCause::Failback,
+            Move::NoCarrier => StopCause::NoCarrier,
+            Move::Unreached { .. } => StopCause::FewerPings,
+            Move::CutOff => StopCause::CutOff,
+            Move::Led(_) => StopCause::NotLeader,
+            Move::Leaving => StopCause::Shutdown,
+            Move::Lapsed => StopCause::AddressesExpired,
+            Move::Outvoted => StopCause::NoQuorum,
+            Move::Outdated => StopCause::StaleReplica,
+            Move::Conflict => StopCause::SplitBrain,
+            Move::FailoverCancelled => StopCause::FailoverCancelled,
+            Move::Interrupted => StopCause::Interrupted,
+            Move::Failed(_) => StopCause::Failed,
+        }
+    }
+
+    pub(crate) fn sentence(&self, target: Option<&NodeName>) -> String {
+        let to = target.map_or_else(String::new, |n| format!("; moving to {n}"));
+        match self {
+            Move::Operator => format!("requested by an operator{to}"),
+            Move::Failback => format!("auto_failback: its home node has recovered{to}"),
+            Move::NoCarrier => format!("no carrier on the interface of its service address{to}"),
             Move::Unreached { ours, theirs } => {
-                format!("{ours} ping node(s) answer this node, {theirs} the other one{to}")
+                format!("this node reaches {ours} ping node(s), but the peer reaches {theirs}{to}")
             }
-            Move::CutOff => format!("no neighbour on its network answers this node, and the other one is answered{to}"),
-            Move::Led(said) => format!("it follows its leader: {said}{to}"),
+            Move::CutOff => format!("this node reaches no neighbour on the service network, but the peer does{to}"),
+            Move::Led(said) => format!("this node is no longer the leader: {said}{to}"),
             Move::Leaving => format!("this node is shutting down{to}"),
-            Move::Lapsed => format!("this node did not run, and its address has expired{to}"),
-            Move::Outvoted => "no other voice answers this node, so another one may take over".to_owned(),
-            Move::Outdated => "the other node has the right to go on alone with its data".to_owned(),
-            Move::Conflict => format!("held twice after a split, the other side has the better claim{to}"),
+            Move::Lapsed => format!("this node stalled until the service address expired{to}"),
+            Move::Outvoted => "this node lost quorum, so another node may take over".to_owned(),
+            Move::Outdated => "the peer holds the write grant, so the data on this node may be stale".to_owned(),
+            Move::Conflict => {
+                format!("split brain resolved: {} keeps the group", target.map_or("the peer", NodeName::as_str))
+            }
             Move::FailoverCancelled => {
-                "the failover is cancelled: the active node is back and still runs it".to_owned()
+                "the failover is cancelled: the active node is back and still runs the group".to_owned()
             }
             Move::Interrupted => "this node was cut off, and its peer may have taken over".to_owned(),
-            Move::Failed(why) if to.is_empty() => format!("{why}; no other node can take it, so it stops here"),
+            Move::Failed(why) if to.is_empty() => {
+                format!("{why}; stopping the group, although no other node can take over")
+            }
             Move::Failed(why) => format!("{why}{to}"),
         }
     }

@@ -1,5 +1,7 @@
-//! The only place that can say "this node may take that group": grounds for takeover.
-//! Not here: whether it should (placement.rs). Without the value made here no group can be started.
+//! Decides whether it is safe for this node to start a group.
+//!
+//! Every takeover needs a `SafeToTake`, and only this module can create one. See placement.rs for where a group should
+//! run.
 
 mod doubt;
 mod ground;
@@ -21,50 +23,52 @@ use crate::time::Moment;
 use crate::vote::Rule;
 use std::time::Duration;
 
-/// Proof that a group may be taken. Cannot be made outside this module, is not `Clone`, and is used up by the start.
+/// Proof that a group may be started. It can only be created in this module, is not `Clone`, and is consumed by the
+/// start.
 #[derive(Debug)]
 pub(crate) struct SafeToTake {
     group: GroupId,
     ground: Ground,
-    /// The voice that counts the silent node out.
+    /// The witness or node whose vote confirms that the silent peer is down.
     seconded: Option<String>,
 }
 
-/// Why it is safe. The later ones say more, so the greatest of all nodes goes into the record.
+/// The evidence that a start is safe. Later variants are more informative; the greatest over all peers is reported.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Ground {
-    /// Every other node has heard our wish and holds nothing.
+    /// Every peer has acknowledged our `Want` claim and does not run the group.
     Free,
-    /// A node said goodbye after releasing everything.
+    /// A peer has released all its groups and announced its shutdown.
     Left { node: NodeName },
-    /// The owner stopped it and released it to us.
+    /// The active node stopped the group and released it to this node.
     Released { by: NodeName, because: Because },
-    /// It is here since before, its address never expired, and no other machine has that: somebody is not heard yet.
+    /// A leftover group's address never expired and no other host has it, although a peer has sent no heartbeat yet.
     NeverGone { unheard: NodeName },
-    /// A node says that it holds nothing and hears no other voter, so a vote replaces its consent.
+    /// A peer reports that it runs no group and reaches no other voter, so a vote replaces its consent.
     Isolated { node: NodeName },
-    /// The other one is silent on all media, and we are not the isolated one.
+    /// The peer is silent on all links, and this node is not the isolated one.
     TwoNodeRule { silent: NodeName, wire: Asked },
-    /// Two nodes, a cable to the other one went dead, and nothing of it answers.
+    /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     PowerCut { dead: NodeName, cable: LinkName },
-    /// Two nodes, the other one speaks and cannot be believed, and no machine has the addresses.
+    /// The peer's heartbeats are rejected, and no host answers for the service addresses.
     Unread { node: NodeName, why: Refusal },
-    /// The same, and nothing is known of the addresses: a person has asked for it.
+    /// The peer's heartbeats are rejected and no probe shows the addresses to be free, but an operator has ordered the
+    /// takeover.
     Vouched { node: NodeName, why: Refusal },
 }
 
-/// What the wire adds to silence.
+/// The result of the ARP probes for the addresses of a silent peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Asked {
-    /// It was not asked, or its answer proves nothing.
+    /// No probe was sent, or the result is inconclusive.
     Nothing,
-    /// A machine answers, and by the files that is no reason to wait.
+    /// A host answers, but the configuration says to take over anyway.
     Unheeded,
-    /// No machine answers for the addresses.
+    /// No host answers for the addresses.
     Silent,
 }
 
-/// What the owner's last word says about its reason.
+/// The reason why a peer released a group, inferred from its last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Because {
     Planned,
@@ -82,14 +86,14 @@ impl Because {
     }
 }
 
-/// The examination of one group.
+/// The inputs of the safety check for one group.
 struct Case<'a> {
     cluster: &'a Cluster,
     group: &'a Group,
     wire: Known<'a>,
-    /// What was agreed about it with a living Heartbeat, if the other node is one.
+    /// The result of the negotiation for this group, if the peer is a live legacy Heartbeat.
     agreed: Option<Result<Ground, Doubt>>,
-    /// Number of our first message that said how it stands here; every other node must have heard it.
+    /// The sequence number of our first heartbeat with the current claim. Every peer must have acknowledged it.
     said: Option<Sequence>,
 }
 
@@ -100,13 +104,13 @@ impl<'a> Case<'a> {
     }
 }
 
-/// May this node take the group that it wishes for? All other nodes must allow it.
+/// Checks whether this node may start a group that it wants. The start must be safe with respect to every peer.
 ///
 /// # Errors
-/// The first doubt found, in the order of names.
+/// Returns the first obstacle found. Peers are checked in the order of their names.
 pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
     let safe = examine_nodes(cluster, index)?;
-    // Data come last, so that no right is asked for and no machine is shot where anything else speaks against the start.
+    // Check the write grant and fencing last, so that neither is requested for a start that is blocked anyway.
     match (&safe.ground, cluster.groups[index].copy.is_some()) {
         (_, true) => cluster.right_to_start(index)?,
         (Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. }, _) => cluster.is_fenced(silent)?,
@@ -128,12 +132,14 @@ fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
     case.conclude(ground)
 }
 
-/// May what is here since before this daemon stay? That is no start, but somebody may have taken it meanwhile. Each node that is
-/// heard must have heard in turn that it is here, and hold nothing. An unheard node cannot have taken it because of silence
-/// while the address was up, if the address is asked for first. `waited`: every living peer had the time to say a beat.
+/// Checks whether this node may keep a group that the previous daemon left running.
+///
+/// Each reachable peer must have acknowledged our claim, and must not run the group. An unreachable peer cannot have
+/// taken over while our address was up, provided that it sends ARP probes first. `waited` means that every live peer
+/// has had time to send a heartbeat.
 ///
 /// # Errors
-/// The first doubt found, in the order of names.
+/// Returns the first obstacle found. Peers are checked in the order of their names.
 pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) -> Result<SafeToTake, Doubt> {
     let case = Case::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
     let id = case.group.settings.id;
@@ -151,7 +157,7 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
             }
             (Presence::NeverHeard, _) => return Err(Doubt::NotYetHeard { node: unheard() }),
             _ => match case.examine(peer)? {
-                // That was about an earlier start.
+                // The peer's release belongs to an earlier start, so do not report it as the reason.
                 Ground::Released { .. } => Ground::Free,
                 found => found,
             },
@@ -162,7 +168,7 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
 }
 
 impl Case<'_> {
-    /// Where a third voice counts, no ground is enough without it.
+    /// Adds the requirements of a quorum, if one is in force: a vote against each missing peer, and a lease.
     fn conclude(&self, ground: Ground) -> Result<SafeToTake, Doubt> {
         let (cluster, mut seconded) = (self.cluster, None);
         for peer in cluster.peers.values().filter(|peer| cluster.gone_since(peer).is_some()) {
@@ -176,7 +182,8 @@ impl Case<'_> {
         if self.cluster.may_start() { Ok(safe) } else { Err(Doubt::AsksVoice) }
     }
 
-    /// Two of three nodes pass a group between them as a pair does. The silent one could only take it by the vote of one of them.
+    /// Allows a switchover between two of three nodes while the third is dead. That is safe because the third would
+    /// need a vote from one of the two to start the group.
     fn released_past_a_silent_node(&self) -> Option<Ground> {
         let (cluster, mut peers) = (self.cluster, self.cluster.peers.values());
         let silent = peers.clone().find(|peer| matches!(peer.presence, Presence::Dead(_)))?;
@@ -187,7 +194,8 @@ impl Case<'_> {
 
     fn examine(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let (cluster, name) = (self.cluster, || peer.name.clone());
-        // A stop that failed outlives the node's voice: silence does not make the leftover go away. A person may know better.
+        // A failed stop blocks the group even after that peer goes silent, as its resources may still run. Only an
+        // operator can override that.
         if peer.is_blocked(self.group.settings.id) && (peer.is_alive() || !self.group.is_ordered_here()) {
             return Err(Doubt::Blocked { on: name(), alive: peer.is_alive() });
         }
@@ -199,21 +207,22 @@ impl Case<'_> {
             Presence::Alive { .. } => return self.examine_living(peer),
             Presence::Left | Presence::Dead(_) => {}
         }
-        // A peer that was gone before our last stall may be back. We have not heard it yet.
+        // The peer may have come back while this node was stalled. Wait one deadtime for its heartbeats.
         if cluster.clock.stalls.just_woken(cluster.deadtime(), &cluster.clock) {
             return Err(Doubt::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == Presence::Left;
         let several = !cluster.judges_silence() && !cluster.is_declared_off(peer, self.group);
-        // What came back since and cannot be believed, or is not heard at all, may have taken it.
+        // In a pair, trust only a recent shutdown notice: the peer may since have restarted unnoticed and taken the
+        // group.
         if left && (!cluster.settings.is_pair() || cluster.counts_alone(peer)) {
             return Ok(Ground::Left { node: name() });
         }
         if several {
             return Err(Doubt::NeedsLease { silent: name() });
         }
-        // Silence heard through no medium is none. A peer may have come back while this node was cut off. Unless the wire
-        // is asked, nobody would tell us. After an examination it is known that this node was not cut off.
+        // Silence proves nothing unless one of our links has been up for a full deadtime: the peer may have returned
+        // while this node was cut off. A host probe that shows the peer to be down makes that wait unnecessary.
         let tells = cluster.is_shown_down(peer);
         let long = if tells { Duration::ZERO } else { cluster.deadtime() };
         if !cluster.media.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
@@ -235,7 +244,8 @@ impl Case<'_> {
         self.group.settings.probe == Probing::On
     }
 
-    /// Silence is not enough: a living machine on the same wire may have the addresses, whatever became of its beats.
+    /// Checks the ARP probes. Missing heartbeats are not enough, because a live host may still have the service
+    /// addresses.
     fn examine_wire(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let (silent, unread) = (peer.name.clone(), self.cluster.unread(peer));
         let wire = match self.wire {
@@ -269,13 +279,15 @@ impl Case<'_> {
         }
     }
 
-    /// During maintenance addresses stay on a silent node, also without its daemon, up to the end that it had heard of.
+    /// Checks that maintenance does not keep the addresses up on a silent peer. They last until the end time that the
+    /// peer last knew, even without its daemon.
     fn examine_stay(&self, peer: &Peer, wire: Asked) -> Result<(), Doubt> {
         let (cluster, silent) = (self.cluster, || peer.name.clone());
-        // A node that followed the record in force lets go at its end, whatever an earlier one had said.
+        // If the peer followed the current maintenance record, that record's end applies instead of an earlier
+        // record's.
         let (knew, known) = (cluster.stays_no_longer(peer), self.group.others.stays);
         let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
-        // A peer that said goodbye had let go of everything.
+        // A peer that shut down cleanly has removed its addresses.
         let left = peer.presence == Presence::Left;
         if left || stays == Moment::default() || cluster.clock.due(stays + cluster.deadtime()) {
             return Ok(());
@@ -286,14 +298,15 @@ impl Case<'_> {
         if knew || wire == Asked::Silent { Ok(()) } else { Err(Doubt::MayHaveStayed { silent: silent() }) }
     }
 
-    /// Two machines with one disk destroy what is on it, so no cable and no pulse is believed there before the silence says the same.
+    /// Returns whether a group with data must still wait for deadtime. Two writers would corrupt a disk, so fast
+    /// failure detection alone is not trusted.
     fn waits_for_silence(&self, peer: &Peer) -> bool {
         let cluster = self.cluster;
         self.group.settings.once && !cluster.clock.due(peer.heard.silence.reaches(cluster.deadtime()))
     }
 
-    /// A living peer allows it by having released the group to us, or by having heard our wish and holding nothing.
-    /// Either way its own start would need our confirmation in turn, so two starts cannot cross.
+    /// Checks a live peer. It must have released the group to us, or have acknowledged our `Want` while not running the
+    /// group. The peer needs the same confirmation from us, so two nodes cannot start the group at once.
     fn examine_living(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let (cluster, name, id) = (self.cluster, || peer.name.clone(), self.group.settings.id);
         if peer.life.beat.is_none() {
@@ -311,27 +324,30 @@ impl Case<'_> {
             }
             _ => {}
         }
-        // Its node has begun another life, which may have found something running, and is not believed yet.
+        // The peer seems to have restarted. Its new incarnation is not accepted yet, and may have found the group
+        // running.
         if peer.speaks_anew() {
             return Err(Doubt::NotConfirmed { by: name() });
         }
-        // Our first message since our last stall or isolation. The word of a peer that has not heard it is out of date.
+        // Our first message since the last stall or isolation. A peer's claim is out of date unless it acknowledges
+        // that message.
         let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.rejoined());
         let me = Some(&cluster.settings.me);
-        // A peer that has not heard us lately may hold us for dead by now, and have taken back what it gave, or taken it itself.
+        // A peer that misses our heartbeats may have declared us dead and started the group itself.
         let hears_us = !peer.life.lags;
         let proven = hears_us && peer.life.proof.given;
         if let Some(claim) = claim.filter(|c| proven && c.state == ClaimState::Idle && c.to.as_ref() == me)
             && self.group.epochs.given.is_none_or(|given| claim.epoch > given)
         {
-            // Released to us, and taken back when we did not answer: the word that says so may be lost.
+            // The peer may have taken the group back during our stall, and the heartbeat that reported this may be
+            // lost.
             if woke_at.is_some_and(|at| !cluster.has_reached(peer, at)) {
                 return Err(Doubt::NotHeardSinceStall { of: name() });
             }
             let because = because(peer, claim.fitness, self.group, cluster);
             return Ok(Ground::Released { by: name(), because });
         }
-        // A wish from before a stall may have been heard, and forgotten when we were held for dead.
+        // An acknowledgement from before a stall is not enough: the peer forgets our `Want` when it declares us dead.
         let said = self.said.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
         match hears_us && said.is_some_and(|at| cluster.has_reached(peer, at)) {
             false => Err(Doubt::NotConfirmed { by: name() }),
@@ -340,7 +356,7 @@ impl Case<'_> {
         }
     }
 
-    /// It says nothing of the group: has it the same under another name?
+    /// Checks that a peer without a claim for this group does not run it under another name.
     fn examine_other_names(&self, peer: &Peer) -> Result<Ground, Doubt> {
         let other = |answers| Err(Doubt::OtherName { node: peer.name.clone(), answers });
         let unknown = |held| self.cluster.index_of(held).is_none();
@@ -361,17 +377,17 @@ impl Case<'_> {
 }
 
 impl Cluster {
-    /// Frames in the name of that peer arrive and are refused: it counts as alive where nothing better is known.
+    /// Returns why the peer's heartbeats are being rejected, if they are. Such a peer is presumed to be alive.
     fn unread(&self, peer: &Peer) -> Option<Refusal> {
         peer.speaks_unread(self.deadtime(), &self.clock)
     }
 
-    /// Has a person ordered the group here with `takeover --now`, and so declared that this silent peer is off?
+    /// Returns whether an operator has declared this silent peer powered off, with `takeover --now`.
     pub(crate) fn is_declared_off(&self, peer: &Peer, group: &Group) -> bool {
         peer.is_gone() && peer.fencing.is_off() && group.is_ordered_here()
     }
 
-    /// A goodbye of this moment needs no witness.
+    /// Returns whether the peer's shutdown notice is recent enough to be trusted without further evidence.
     pub(crate) fn counts_alone(&self, peer: &Peer) -> bool {
         let lately = peer.heard.last.is_some_and(|at| self.clock.now.since(at) < self.deadtime());
         lately && self.unread(peer).is_none()

@@ -1,5 +1,4 @@
-//! Brings every group forward, step by step, until nothing changes.
-//! Not here: the rules (placement.rs, safety.rs), only their application.
+//! Reconciles each group: applies the placement and safety rules until its state no longer changes.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -14,7 +13,7 @@ use crate::node::unable;
 use crate::output::{Event, GroupChange};
 use crate::peer::{Dialect, Peer, Presence};
 
-/// A group can take a few steps within one moment (wish, proof, start); more would be a circle.
+/// Maximum number of transitions of one group per input. A few are normal (want, then start); more would be a loop.
 const STEPS_MAX: usize = 4;
 
 impl Cluster {
@@ -35,7 +34,8 @@ impl Cluster {
 
     pub(crate) fn job_done(&mut self, id: JobId, group: GroupId, outcome: Outcome) {
         let Some(index) = self.index_of(group) else { return };
-        // An inspection would find the addresses missing, and add them.
+        // Stop a suspended group first: an inspection would report its addresses as missing, and cause them to be
+        // added.
         if self.groups[index].is_suspended() && self.groups[index].job.is_some_and(|(job, _)| job == id) {
             self.give_up_if_withheld(index);
         }
@@ -45,7 +45,7 @@ impl Cluster {
         self.carry_out(index, step);
     }
 
-    /// May a group run here now?
+    /// Returns whether this node can run the group, and if not, why.
     pub(crate) fn fitness(&self, index: usize) -> Fitness {
         let Some(group) = self.groups.get(index) else { return Fitness::Unable };
         match self.obstacle(index) {
@@ -59,7 +59,8 @@ impl Cluster {
         }
     }
 
-    /// What keeps a group from running here, apart from earlier failures; no operator overrides it.
+    /// Returns a reason against running the group here that no operator can override. Earlier failures are not
+    /// included.
     pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
         let group = self.groups.get(index)?;
         let uncabled = || group.settings.interfaces.iter().any(|interface| self.media.is_uncabled(interface));
@@ -69,8 +70,10 @@ impl Cluster {
         }
     }
 
-    /// The same for the others. Among several each one has a say in who takes a group (safety.rs): what its holder let go for this
-    /// node might run nowhere.
+    /// Returns the fitness to announce in heartbeats.
+    ///
+    /// This also reports `Unable` if a third node would block the start, because a group released to this node would
+    /// then run nowhere.
     pub(crate) fn fitness_for_others(&self, index: usize) -> Fitness {
         let (fitness, id) = (self.fitness(index), self.groups[index].settings.id);
         let keeps = |peer: &Peer| match peer.presence {
@@ -93,7 +96,7 @@ impl Cluster {
         let (now, deadtime) = (self.clock.now, self.deadtime());
         let group = &self.groups[index];
         let id = group.settings.id;
-        // A home that reaches less than this node would only give it back.
+        // Do not fail back to a home node that reaches fewer outside hosts: it would only return the group.
         let home = group.settings.home().and_then(|h| self.peers.get(h));
         let behind =
             home.is_some_and(|p| self.outreach(p, group).is_some_and(|outreach| outreach.theirs < outreach.ours));
@@ -105,7 +108,7 @@ impl Cluster {
         group.others.home_fit_since = if fit { group.others.home_fit_since.or(Some(now)) } else { None };
     }
 
-    /// One step of one group; true when there was one.
+    /// Makes at most one transition of a group. Returns true if it made one.
     fn settle_group(&mut self, index: usize) -> bool {
         match self.groups[index].here() {
             ClaimState::Running | ClaimState::Starting => self.settle_held(index),
@@ -136,7 +139,7 @@ impl Cluster {
         self.note_sleeper(index);
         match decision {
             Keep::Stay => false,
-            // It waits for the next life of that node to be believed.
+            // Postpone a switchover until the restarted target's new incarnation is accepted.
             Keep::Go { reason, to: Some(to) } if reason.is_planned() && self.begins_anew(&to) => false,
             Keep::Go { reason, to } => {
                 let (now, deadtime) = (self.clock.now, self.deadtime());
@@ -152,8 +155,8 @@ impl Cluster {
         }
     }
 
-    /// A node whose silence was taken for its death wakes, and lets go: the neighbours may have its hardware address.
-    /// (What held the group, and shows it, is a rival.)
+    /// Announces the addresses again when a peer that was wrongly declared dead resumes and releases the group:
+    /// neighbours may have cached its MAC address. See conflict.rs for a peer that still claims the group.
     fn note_sleeper(&mut self, index: usize) {
         let group = &self.groups[index];
         let Some(Hold { taken_from: Some((name, generation)), rival, .. }) = group.hold() else { return };
@@ -161,11 +164,11 @@ impl Cluster {
             let same = generation.is_none() || p.life.generation == *generation;
             same && rival.is_none()
         });
-        // It may wake only to leave.
+        // The resumed peer may shut down straight away.
         let gone = |p: &Peer| p.presence == Presence::Left;
         let over = peer.is_none_or(|p| gone(p) || p.is_alive() && !p.holds(group.settings.id));
         let announces = peer.is_some() && !group.is_suspended();
-        if let Some(hold) = self.groups[index].hold_mut().filter(|_| over) {
+        if over && let Some(hold) = self.groups[index].hold_mut() {
             hold.taken_from = None;
         }
         if over && announces {
@@ -197,7 +200,7 @@ impl Cluster {
                 true
             }
             Reach::Leave => {
-                let because = || format!("nothing is taken over during maintenance (to end it: {EndMaintenance})");
+                let because = || format!("failover is paused during maintenance (to end it: {EndMaintenance})");
                 match held_back.then(because).or_else(|| self.why_not_here(index, fitness)) {
                     Some(why) => self.tell_refusal(index, why),
                     None => self.groups[index].account.refusal = None,
@@ -215,7 +218,8 @@ impl Cluster {
     }
 
     fn try_to_take(&mut self, index: usize) -> bool {
-        // An old release that waited while we slept was taken back since, for all we know.
+        // Start nothing until the messages queued during a stall are processed: a release among them may have been
+        // revoked.
         if self.clock.stalls.draining {
             return false;
         }
@@ -229,7 +233,8 @@ impl Cluster {
                 }
                 let due = self.note_reach_of(index, &proof) || placement::failback_due(&self.groups[index], self);
                 let highest = self.highest_epoch(id);
-                // (An old peer restarts itself after such a heal.) One unheard since our start may sleep too.
+                // Remember the silent peer, which may only be stalled. A legacy peer needs no tracking: it restarts
+                // itself after a partition.
                 let silent = proof
                     .silent()
                     .and_then(|node| self.peers.get(node))
@@ -252,15 +257,18 @@ impl Cluster {
         }
     }
 
-    /// Why a group that this node would take as the last resort stays down; nothing while somebody may still take
-    /// it, or while that passes by itself.
+    /// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
+    /// transient.
     fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
         let awaits = self.groups[index].awaits_lead().or_else(|| self.why_outdated(index));
         let own = match fitness {
-            Fitness::NoCarrier => {
-                self.groups[index].lacks.as_deref().unwrap_or("no carrier on the interface of its address here")
+            Fitness::NoCarrier => self.groups[index]
+                .lacks
+                .as_deref()
+                .unwrap_or("no carrier on the interface of its service address on this node"),
+            Fitness::Failed => {
+                &format!("it failed on this node and will be retried later (fix it, then run `{Cleanup}`)")
             }
-            Fitness::Failed => &format!("it failed here, and is tried again later (after mending it: `{Cleanup}`)"),
             Fitness::Unable => awaits.as_deref()?,
             Fitness::Fit => return None,
         };
@@ -268,7 +276,7 @@ impl Cluster {
             self.life.state == NodeState::Active && !self.clock.stalls.draining && self.is_nobody_else_able(index);
         let listed = self.groups[index].settings.rank(&self.settings.me).is_some();
         let there = || unable::why_not_there(self, index);
-        // The reason of a copy ends with a command.
+        // The message about a stale replica ends with a command, so it must come last.
         let outdated = fitness == Fitness::Unable && self.is_outdated(index);
         (alone && listed && !self.life.is_leaving())
             .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
@@ -280,7 +288,7 @@ impl Cluster {
             && group.account.told.is_news(why.clone(), now)
         {
             let (group, key) = (group.settings.id, group.settings.key.clone());
-            self.tell(Event::Group { group, key, change: GroupChange::Refused, why });
+            self.tell(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
         }
     }
 

@@ -1,7 +1,7 @@
-//! The states of a group on this node, and what a step between them wants done. Each state owns its data.
-//! Not here: the steps from one to the next (steps.rs).
+//! The states of a group on this node, each with its own data. See steps.rs for the transitions.
 
 use crate::beat::ClaimState;
+use crate::cause::GroupCause;
 use crate::job::{JobKind, Warmth};
 use crate::names::{Generation, NodeName, Sequence};
 use crate::output::GroupChange;
@@ -27,56 +27,56 @@ use std::time::Duration;
 /// (*) needs a `SafeToTake`. A start that cannot be undone leads to `Blocked` too.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum State {
-    /// Nobody has looked what runs here: something may be left from before, so "idle" would be a lie.
+    /// The group has not been inspected yet. Resources may still be running, so it must not be reported as idle.
     Unlooked,
-    /// It was here before this daemon, and what becomes of it is open.
+    /// The previous daemon left the group running. Whether to keep it is not decided yet.
     Found(Leftover),
-    /// Nothing of it runs here.
+    /// The group is stopped on this node.
     Idle(Gift),
-    /// Nothing of it runs here, and it would be taken as soon as every other node agrees.
+    /// The group is stopped, and will be started as soon as every peer agrees.
     Want {
-        /// The holder who is asked for it.
+        /// The active node that is asked to release the group.
         of: Option<NodeName>,
-        /// Message in which the wish was first said.
+        /// The sequence number of the first heartbeat that announced this state.
         said: Option<Sequence>,
     },
     Held(Hold),
     Stopping {
         gift: Gift,
-        /// Its addresses belong here until their turn comes, first in the line and so the last ones, however long the services
-        /// before them take. Not so where another node has them, or may have.
+        /// True for an orderly stop, which keeps the addresses until the services have stopped. False if a peer may
+        /// already have the addresses.
         in_order: bool,
     },
-    /// A stop failed: something may still run here.
+    /// A stop failed, so resources may still be running on this node.
     Blocked,
 }
 
-/// What was given away, or is about to be.
+/// The release of a group by this node, complete or in progress.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Gift {
-    /// In whose favour.
+    /// The node that should take the group.
     pub(crate) to: Option<NodeName>,
-    /// Because the carrier was lost. It may come back before anybody takes it.
+    /// The group was released because of carrier loss. The carrier may return before a peer takes over.
     pub(crate) uncabled: bool,
 }
 
-/// A group that runs here, or will in a moment.
+/// The state of a group that is starting or running on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Hold {
-    /// All of it is started.
+    /// All resources have started.
     pub(crate) up: bool,
-    /// It came here because its home could not run it, so it goes home when that is possible again.
+    /// The group runs here because its home node could not run it, so it fails back when that node recovers.
     pub(crate) due_home: bool,
-    /// Its addresses have no carrier.
+    /// Set while the interface of a service address has no carrier.
     pub(crate) uncabled: Option<Uncabled>,
-    /// Another node was seen holding it beside us.
+    /// A peer that runs the group at the same time.
     pub(crate) rival: Option<NodeName>,
-    /// Taken from a silent node. It may only have slept, and held its addresses all the time.
+    /// The silent peer that the group was taken from. It may only be stalled, and still have the addresses.
     pub(crate) taken_from: Option<(NodeName, Option<Generation>)>,
-    /// Something of it does not run, and is left so for maintenance.
+    /// Set if a resource has failed and is not restarted because of maintenance.
     #[serde(default)]
     pub(crate) ailing: Option<Ailing>,
-    /// Set together with `rival`, for a group whose conflicts the serving node can win.
+    /// The progress of a split brain. Set only for groups whose failover can be cancelled.
     #[serde(default)]
     pub(crate) conflict: Option<Conflict>,
     #[serde(default)]
@@ -107,7 +107,7 @@ pub(crate) enum ConflictStage {
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Suspension {
     pub(crate) cause: Interruption,
-    /// The peer must have heard this message, the first one after the interruption.
+    /// Our first message after the interruption, which the peer must acknowledge.
     pub(crate) first_after: Sequence,
     /// Without a confirmation the group is stopped at this moment.
     pub(crate) until: Moment,
@@ -122,7 +122,7 @@ pub(crate) enum Interruption {
     NoQuorum,
 }
 
-/// What is wrong, and when it is looked at again: somebody may have mended it.
+/// A failure during maintenance, and the time of the next inspection, which shows whether an operator has fixed it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Ailing {
     pub(crate) why: String,
@@ -137,30 +137,30 @@ impl Ailing {
     }
 }
 
-/// A loss of carrier.
+/// A loss of carrier on the interface of a running group.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Uncabled {
     #[serde(default)]
     pub(crate) since: Moment,
-    /// Number of our first beat that says so.
+    /// The sequence number of our first heartbeat that reported the loss.
     pub(crate) said: Option<Sequence>,
-    /// Until then somebody may answer to that; afterwards the group is released without an answer.
+    /// The deadline for the peer's acknowledgement. After it, the group is released anyway.
     pub(crate) until: Moment,
 }
 
-/// A group that was found running at the first look of this life.
+/// A group that was already running when this daemon started.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Leftover {
-    /// Its addresses are there by the right of the previous daemon, which ends then.
+    /// The time at which the addresses set by the previous daemon expire.
     pub(crate) until: Moment,
-    /// Number of our first beat that says that it is here.
+    /// The sequence number of our first heartbeat that reported the group.
     pub(crate) said: Option<Sequence>,
-    /// Something of it is still to be started or stopped.
+    /// Some resources still have to be started or stopped.
     pub(crate) in_part: bool,
 }
 
 impl State {
-    /// The word for it in our beats.
+    /// Returns the state as it is announced in heartbeats.
     pub(crate) fn claim(&self) -> ClaimState {
         match self {
             State::Unlooked | State::Found(_) | State::Stopping { .. } => ClaimState::Stopping,
@@ -172,7 +172,7 @@ impl State {
         }
     }
 
-    /// `Idle`: released in favour of; `Want`: asked of.
+    /// Returns the node that the group is released to or, for `Want`, requested from.
     pub(crate) fn to(&self) -> Option<&NodeName> {
         match self {
             State::Idle(gift) | State::Stopping { gift, .. } => gift.to.as_ref(),
@@ -181,7 +181,7 @@ impl State {
         }
     }
 
-    /// What is said in our beats, and waits for an answer.
+    /// Returns the slot for the heartbeat number that peers must acknowledge, if this state needs an acknowledgement.
     fn awaited(&mut self) -> Option<&mut Option<Sequence>> {
         match self {
             State::Want { said, .. } | State::Found(Leftover { said, .. }) => Some(said),
@@ -190,14 +190,14 @@ impl State {
         }
     }
 
-    /// A beat of ours says it.
+    /// Records that heartbeat `number` announces this state, unless an earlier one did.
     pub(crate) fn is_said(&mut self, number: Sequence) {
         if let Some(said) = self.awaited() {
             said.get_or_insert(number);
         }
     }
 
-    /// What was said before counts for nobody.
+    /// Forgets which heartbeat announced this state, so that peers must acknowledge a new one.
     pub(crate) fn forget_said(&mut self) {
         if let Some(said) = self.awaited() {
             *said = None;
@@ -205,29 +205,31 @@ impl State {
     }
 }
 
-/// How far its warm services are here, and since when all of them run.
+/// The state of a group's warm services on this node, and the time since which they have been running.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Warm {
     pub(crate) state: Warmth,
     pub(crate) since: Option<Moment>,
-    /// Why they could not be started here without its address, when that was tried last.
+    /// The error of the last attempt to start the warm services without the service address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alone: Option<String>,
 }
 
 impl Warm {
-    /// Nobody knows any more. A next hands watches nothing of a group that is not held.
+    /// Marks the state as unknown, so that the services are started again. A restarted hands process does not monitor
+    /// them until then.
     pub(crate) fn forget(&mut self) {
         self.state = Warmth::Unknown;
     }
 }
 
-/// What a step wants done: at most one job, at most one line of history.
+/// The effects of a state transition: at most one job and at most one event.
 #[derive(Debug, Default)]
 pub(crate) struct Step {
     pub(crate) job: Option<JobKind>,
     pub(crate) change: Option<(GroupChange, String)>,
-    /// The living node that the group comes from, or goes to, by plan.
+    pub(crate) cause: Option<GroupCause>,
+    /// The other node of a switchover.
     pub(crate) with: Option<NodeName>,
 }
 
@@ -239,6 +241,6 @@ impl Step {
         Step { change: Some((change, why.into())), ..Step::default() }
     }
     pub(super) fn doing(job: JobKind, change: GroupChange, why: impl Into<String>) -> Self {
-        Step { job: Some(job), change: Some((change, why.into())), with: None }
+        Step { job: Some(job), change: Some((change, why.into())), ..Step::default() }
     }
 }

@@ -1,8 +1,8 @@
-//! The steps of a group from one state to the next.
-//! Not here: the states (state.rs), carrying a step out (carrying.rs).
+//! The state transitions of a group. See state.rs for the diagram.
 
 use super::{Ailing, Gift, Group, Hold, Leftover, Move, Order, State, Step};
 use crate::beat::ClaimState;
+use crate::cause::GroupCause;
 use crate::decision::Decision;
 use crate::group::safety::SafeToTake;
 use crate::job::{Condition, JobId, JobKind, Outcome};
@@ -12,11 +12,12 @@ use crate::time::Moment;
 use std::time::Duration;
 
 /// The failure of a group that was found partly running during maintenance.
-const IN_PART: &str = "parts of it do not run";
+const IN_PART: &str = "some of its resources are not running";
 
 impl Group {
     fn enter(&mut self, state: State, now: Moment, why: &str) {
-        // The giver may have taken it back by the time its word is heard once more.
+        // A peer's release is valid for one start only. If it is received again, the peer may have taken the group
+        // back.
         if matches!(self.state, State::Held(_)) && !matches!(state, State::Held(_) | State::Want { .. }) {
             self.epochs.given = Some(self.epochs.known);
         }
@@ -30,7 +31,7 @@ impl Group {
         }
     }
 
-    /// What was to be given away when its stop began.
+    /// Takes the pending release out of the current state.
     fn gift(&mut self) -> Gift {
         match &mut self.state {
             State::Stopping { gift, .. } | State::Idle(gift) => std::mem::take(gift),
@@ -38,24 +39,24 @@ impl Group {
         }
     }
 
-    /// What runs here is started again where it is.
+    /// Marks a running group as starting again on this node.
     fn restart(&mut self, now: Moment, why: &str) {
         let hold = self.hold_mut().map(std::mem::take).unwrap_or_default();
         self.enter(State::Held(Hold { up: false, ailing: None, ..hold }), now, why);
     }
 
-    /// Says the wish; nothing is started by it.
+    /// Enters `Want`, which asks the peers for their consent. Nothing is started yet.
     pub(crate) fn wish(&mut self, of: Option<NodeName>, now: Moment) {
         let said = self.wished_at();
-        self.enter(State::Want { of, said }, now, "would take it as soon as every other node agrees");
+        self.enter(State::Want { of, said }, now, "waiting for the other nodes to agree to a start on this node");
     }
 
-    /// Takes the wish back.
+    /// Withdraws the `Want` claim.
     pub(crate) fn withdraw(&mut self, now: Moment) {
-        self.enter(State::Idle(Gift::default()), now, "not needed here");
+        self.enter(State::Idle(Gift::default()), now, "this node is a standby");
     }
 
-    /// Starts it here. The proof is used up.
+    /// Starts the group in a new epoch, consuming the proof.
     pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: Hold, now: Moment) -> Step {
         debug_assert_eq!(proof.group(), self.settings.id);
         let (why, with) = (proof.why(), proof.giver().cloned());
@@ -64,11 +65,12 @@ impl Group {
         self.others.elders.clear();
         self.order = self.order.take().filter(|order| *order != Order::Here);
         self.enter(State::Held(hold), now, &why);
-        Step { with, ..Step::doing(JobKind::Start, GroupChange::Acquiring, why) }
+        let cause = Some(GroupCause::Start(proof.cause()));
+        Step { with, cause, ..Step::doing(JobKind::Start, GroupChange::Acquiring, why) }
     }
 
-    /// What ran here before this daemon did stays as it is. The proof is used up.
-    /// `untouched`: what is missing of it is not started now.
+    /// Adopts a group that the previous daemon left running, consuming the proof. With `untouched` (maintenance),
+    /// missing resources are not started.
     pub(crate) fn keep(
         &mut self,
         proof: SafeToTake,
@@ -78,8 +80,8 @@ impl Group {
         now: Moment,
     ) -> Step {
         debug_assert_eq!(proof.group(), self.settings.id);
-        let why = format!("kept as it ran on while the daemon was started anew: {}", proof.why());
-        // Nothing was started: the epoch is that of the start before.
+        let why = format!("kept running during a daemon restart: {}", proof.why());
+        // Adoption is not a new start, so the epoch is not incremented.
         self.epochs.known = self.epochs.known.max(highest_epoch);
         let in_part = self.leftover().is_some_and(|leftover| leftover.in_part);
         let (up, ailing) = (untouched || !in_part, (untouched && in_part).then(|| Ailing::new(IN_PART, now)));
@@ -87,14 +89,14 @@ impl Group {
         if up { Step::told(GroupChange::Kept, why) } else { Step::doing(JobKind::Start, GroupChange::Kept, why) }
     }
 
-    /// Stops what is here, for whom it was meant when an earlier stop began.
+    /// Stops the group. The target node of an earlier stop is kept.
     pub(crate) fn stop(&mut self, why: &str, now: Moment) -> Step {
         let (in_order, gift) = (self.has_addresses(), self.gift());
         self.enter(State::Stopping { gift, in_order }, now, why);
         Step::doing(self.stop_kind(), GroupChange::Releasing, why)
     }
 
-    /// The start was not given out: it is a wish again, or, while a stop is under way, that stop.
+    /// Undoes a start that the guard has vetoed: returns to `Want`, or to `Stopping` if a stop is in progress.
     pub(crate) fn hold_back(&mut self, why: &str, now: Moment) {
         let stopping = self.job.is_some_and(|(_, kind)| matches!(kind, JobKind::Stop | JobKind::Yield));
         self.epochs.known = self.epochs.known.saturating_sub(1);
@@ -103,32 +105,34 @@ impl Group {
         self.account.refusal = Some(why.to_owned());
     }
 
-    /// Nobody has taken what was given away after a loss of carrier, and that word is void by now.
+    /// Revokes an obsolete release that was caused by carrier loss.
     pub(crate) fn withdraw_word(&mut self) {
         self.gift();
     }
 
-    /// Stops it here; `to` is whom it is meant for.
+    /// Stops the group and releases it to the node `to`.
     pub(crate) fn release(&mut self, reason: &Move, to: Option<NodeName>, now: Moment) -> Step {
         let why = reason.sentence(to.as_ref());
-        let with = to.clone().filter(|_| reason.is_planned());
+        let cause = Some(GroupCause::Stop { cause: reason.cause(), to: to.clone() });
+        let with = if reason.is_planned() { to.clone() } else { None };
         self.epochs.given = Some(self.epochs.known);
         self.order = self.order.take().filter(|order| *order == Order::Here);
-        // A node that has it already is given nothing: that word would stand beside a later one of the same epoch.
+        // Name no target if the peer may already run the group: that release could contradict a later one in the same
+        // epoch.
         let gift = Gift { to: to.filter(|_| !reason.is_loss()), uncabled: *reason == Move::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
         let was_cut_off = matches!(reason, Move::NoCarrier | Move::Outvoted | Move::Interrupted);
         self.epochs.interrupted = was_cut_off.then_some(self.epochs.known);
         self.others.owed_home = self.hold().is_some_and(|hold| hold.due_home);
         self.enter(State::Stopping { gift, in_order }, now, &why);
-        Step { with, ..Step::doing(self.stop_kind(), GroupChange::Releasing, why) }
+        Step { with, cause, ..Step::doing(self.stop_kind(), GroupChange::Releasing, why) }
     }
 
-    /// Something of it failed: it is started again where it is, or goes to `successor`.
+    /// Handles a failed resource: restarts the group on this node, or releases it to `successor`.
     pub(crate) fn fail(&mut self, why: &str, successor: Option<NodeName>, now: Moment) -> Step {
         let retries = self.settings.retries;
         let (count, again) = self.failures.note(&retries, self.account.since, now);
-        // If it goes elsewhere before it is mended, what is left here is not ready.
+        // The failed service may be a warm one. It must not count as ready if the group moves before the restart.
         self.warm.forget();
         let window = span(retries.within);
         if again {
@@ -136,10 +140,10 @@ impl Group {
             self.restart(now, &why);
             return Step::doing(JobKind::Start, GroupChange::Restarting, why);
         }
-        let often = if count > 1 { format!(" ({count} failures here within {window})") } else { String::new() };
+        let often = if count > 1 { format!(" ({count} failures on this node within {window})") } else { String::new() };
         let why = format!("{why}{often}");
         if successor.is_none() && self.failures.next_try() <= now {
-            let why = format!("{why}; no other node can take it, so it is started here again");
+            let why = format!("{why}; no other node can take over, so it is restarted on this node");
             self.restart(now, &why);
             return Step::doing(JobKind::Start, GroupChange::Restarting, why);
         }
@@ -154,32 +158,32 @@ impl Group {
         self.release(&Move::Failed(why.to_owned()), Some(successor), now)
     }
 
-    /// Something of it failed during maintenance: people are told, and its end will show.
+    /// Records and reports a failure during maintenance. Recovery waits until the maintenance ends.
     pub(crate) fn leave_failed(&mut self, why: &str, now: Moment) -> Step {
         match &mut self.state {
             State::Held(hold) => hold.ailing = Some(Ailing::new(why, now)),
             State::Found(leftover) => leftover.in_part = true,
             _ => {}
         }
-        // If it is given up before it is mended, what is left here is not ready.
+        // The failed service may be a warm one. It must not count as ready if the group is stopped later.
         self.warm.forget();
-        let why = format!("{why}; left as it is during maintenance");
+        let why = format!("{why}; not restarted during maintenance");
         self.account.why.clone_from(&why);
         Step::told(GroupChange::LeftFailed, why)
     }
 
-    /// It may be tried here again.
+    /// Lifts the ban that a failure has put on this node.
     pub(crate) fn try_again(&mut self, why: &str) -> Step {
         self.failures.failed = None;
         self.account.refusal = None;
         Step::told(GroupChange::Retried, why)
     }
 
-    /// The operator says that it is mended; how much was forgotten.
+    /// Clears all failures for `systole cleanup`, and returns their number.
     pub(crate) fn forget_failures(&mut self) -> usize {
         let failed = std::mem::take(&mut self.failures).failed.is_some();
         if failed && matches!(self.state, State::Idle(_)) {
-            self.account.why = "its failure here was cleared".into();
+            self.account.why = "its failure on this node was cleared".into();
         }
         usize::from(failed) + self.others.crashes.forget()
     }
@@ -189,11 +193,12 @@ impl Group {
         Step { job: Some(JobKind::Stop), ..self.stop(why, now) }
     }
 
-    /// Hands looked at it after a start of hands, or at the end of a maintenance. `untouched`: it is still on, and nothing is begun.
+    /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `untouched`
+    /// means that maintenance is still on.
     pub(crate) fn found(&mut self, condition: Condition, untouched: bool, now: Moment) -> Step {
         let looked = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
         match (&self.state, condition) {
-            // Nobody knows by what right it is here, so it is stopped, but later.
+            // Without a valid address lifetime the group cannot be adopted. Stop it once the maintenance ends.
             (State::Unlooked | State::Found(_), Condition::Running | Condition::Partial) if untouched => {
                 self.find(now, true);
                 return Step::default();
@@ -202,12 +207,13 @@ impl Group {
                 let runs = matches!(condition, Condition::Running | Condition::Lasts { .. });
                 let was_ailing = self.hold_mut().and_then(|hold| hold.ailing.take());
                 if runs && was_ailing.is_some() {
-                    self.account.why = "it runs again, by somebody's hand".into();
+                    self.account.why = "it is running again; it was started outside Systole".into();
                 }
                 if untouched {
                     let still = was_ailing.map_or_else(|| IN_PART.to_owned(), |ailing| ailing.why);
                     if let Some(hold) = self.hold_mut() {
-                        // A start that hands took with it is not begun again now: what is missing shows at the end.
+                        // Do not repeat an interrupted start during maintenance. The inspection at its end finds what
+                        // is missing.
                         (hold.up, hold.ailing) = (true, (!runs).then(|| Ailing::new(&still, now)));
                     }
                     return Step::default();
@@ -223,37 +229,37 @@ impl Group {
             (State::Held(Hold { up: true, .. }), Condition::Running | Condition::Lasts { .. })
             | (State::Idle(_) | State::Want { .. }, Condition::Stopped) => return Step::default(),
             (State::Held(_), _) => {
-                let when = if looked { "at the end of the maintenance" } else { "after a restart of hands" };
-                let why = &format!("parts of it were gone {when}");
+                let when = if looked { "at the end of the maintenance" } else { "after the hands process restarted" };
+                let why = &format!("some of its resources were not running {when}");
                 self.restart(now, why);
                 return Step::doing(JobKind::Start, GroupChange::Acquiring, why);
             }
             (_, Condition::Stopped) => {
                 let gift = self.gift();
-                self.enter(State::Idle(gift), now, "nothing of it runs here");
+                self.enter(State::Idle(gift), now, "not running on this node");
                 return Step::default();
             }
             _ => {}
         }
         let why = match self.state {
-            State::Unlooked => "left over from before this node joined".into(),
-            // The stop that the former hands had begun, for its own reason.
+            State::Unlooked => "left over from before the daemon started".into(),
+            // Resume the stop that the previous hands process began, and keep its reason.
             State::Found(_) | State::Stopping { .. } => std::mem::take(&mut self.account.why),
-            State::Blocked => "its stop is tried again after a restart of hands".into(),
-            _ => "found here after a restart of hands, and it does not belong here".to_owned(),
+            State::Blocked => "retrying the failed stop after the hands process restarted".into(),
+            _ => "found running on this standby after the hands process restarted".to_owned(),
         };
         self.stop(&why, now)
     }
 
-    /// It is here since before this life, by a right that ends then.
+    /// Marks the group as left running by the previous daemon, with addresses that expire at `until`.
     fn find(&mut self, until: Moment, in_part: bool) {
         let said = self.leftover().and_then(|before| before.said);
         self.state = State::Found(Leftover { until, said, in_part });
-        self.account.why = "it runs here since before this start; asking whether another node has it by now".into();
+        self.account.why =
+            "already running when the daemon started; checking whether another node has taken over".into();
     }
 
-    /// A job of ours ended. Jobs that were replaced meanwhile are none of ours any more.
-    /// `untouched`: as in [`Group::found`].
+    /// Handles the end of a job. The result of a superseded job is ignored. For `untouched`, see [`Group::found`].
     pub(crate) fn done(
         &mut self,
         id: JobId,
@@ -298,16 +304,16 @@ impl Group {
                 self.enter(State::Idle(gift), now, &why);
                 Step::told(GroupChange::Released, why)
             }
-            // Nothing is known about what runs; stopping is the one safe thing to do.
+            // The state of the resources is unknown, so stopping them is the only safe action.
             (JobKind::Start | JobKind::Stop | JobKind::Yield, Outcome::Cancelled | Outcome::Found(_)) => {
-                self.stop("its last job was given up, so it is stopped", now)
+                self.stop("its state is unknown because a start or stop was cancelled", now)
             }
             (JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce, _) => Step::default(),
         }
     }
 }
 
-/// For people.
+/// Formats a duration in whole minutes or seconds.
 pub(crate) fn span(of: Duration) -> String {
     match of.as_secs() {
         s if s >= 60 && s % 60 == 0 => format!("{} min", s / 60),

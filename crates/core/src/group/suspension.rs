@@ -1,6 +1,7 @@
-//! After a stall or a lost carrier the peer may have taken a group over, but mostly has not finished. So the services run on without
-//! their addresses until the peer has answered, and a short interruption costs no restart (decision 45).
-//! Not here: which of two nodes keeps a group (conflict.rs), the same without quorum (voices/lease.rs).
+//! Suspends a group after a stall or carrier loss, during which the peer may have begun a failover.
+//!
+//! The services keep running without their addresses until the peer replies, so a short interruption costs no restart
+//! (decision 45).
 
 use super::state::Suspension;
 use crate::beat::Fitness;
@@ -42,7 +43,7 @@ impl Cluster {
         self.suspend(index, cause, self.clock.now + CONFIRMED_WITHIN);
     }
 
-    /// A suspension that is under way keeps its cause and its deadline.
+    /// Suspends a group. If it is already suspended, the original cause and deadline are kept.
     pub(super) fn suspend(&mut self, index: usize, cause: Interruption, until: Moment) {
         let first_after = Sequence(self.voice.said.0.saturating_add(1));
         match self.groups[index].hold_mut().map(|hold| &mut hold.suspension) {
@@ -55,7 +56,8 @@ impl Cluster {
         }
     }
 
-    /// Ends a suspension one way or the other. `decision` is what would become of the group if it had its addresses.
+    /// Resumes or stops a suspended group once the outcome is known. `decision` is the placement that would apply
+    /// otherwise.
     pub(super) fn settle_suspension(&mut self, index: usize, fitness: Fitness, decision: Keep) -> Keep {
         let group = &self.groups[index];
         let Some(suspension) = group.hold().and_then(|hold| hold.suspension) else { return decision };
@@ -65,14 +67,18 @@ impl Cluster {
             Keep::Go { reason, .. } if reason.is_loss() || self.life.is_leaving() => stop,
             _ if self.clock.stalls.draining => Keep::Stay,
             _ if fitness != Fitness::NoCarrier && self.is_confirmed(group, suspension) => {
-                self.groups[index].hold_mut().into_iter().for_each(|hold| hold.suspension = None);
+                if let Some(hold) = self.groups[index].hold_mut() {
+                    hold.suspension = None;
+                }
                 self.suspension_changed(index);
                 decision
             }
             _ if fitness != Fitness::NoCarrier && self.may_port_be_blocked() => {
                 let until = suspension.until.max(self.clock.now + CONFIRMED_WITHIN + self.keepalive());
                 let prolonged = Some(Suspension { until, ..suspension });
-                self.groups[index].hold_mut().into_iter().for_each(|hold| hold.suspension = prolonged);
+                if let Some(hold) = self.groups[index].hold_mut() {
+                    hold.suspension = prolonged;
+                }
                 Keep::Stay
             }
             _ if self.clock.due(suspension.until) => stop,
@@ -80,7 +86,8 @@ impl Cluster {
         }
     }
 
-    /// A peer that has heard our claim and has none of the addresses cannot start the group before another verdict.
+    /// Returns whether the group may resume. A peer that has acknowledged our claim and has none of the addresses
+    /// cannot start the group without declaring us dead again.
     fn is_confirmed(&self, group: &Group, suspension: Suspension) -> bool {
         let Some(peer) = self.partner().filter(|peer| peer.claim(group.settings.id).is_some()) else { return false };
         let woke = self.clock.stalls.woke.map(|(_, first)| first).unwrap_or_default();
@@ -97,7 +104,7 @@ impl Cluster {
         self.send_withheld();
     }
 
-    /// Tells hands all groups whose addresses must be off.
+    /// Sends the hands process the list of all groups whose addresses must be removed.
     pub(crate) fn send_withheld(&mut self) {
         let withheld =
             self.groups.iter().filter(|group| group.is_suspended() || self.voices.withholds(group.settings.id));

@@ -1,5 +1,4 @@
-//! The part of a group that runs on every node that may take it (`warm=yes`): how far it is on this one, what follows from
-//! the end of its jobs and from its failures (decisions/0021). Not here: when it is wanted (group/warming.rs).
+//! State transitions of warm services (`warm=yes`), which also run on the standby nodes (decision 21).
 
 use super::{Group, State, Step};
 use crate::job::{JobKind, Outcome, Warmth};
@@ -7,12 +6,12 @@ use crate::output::GroupChange;
 use crate::time::Moment;
 
 impl Group {
-    /// What gives the group up here: what is warm runs on.
+    /// Returns the job that releases the group. `Yield` leaves the warm services running.
     pub(crate) fn stop_kind(&self) -> JobKind {
         if self.settings.warm { JobKind::Yield } else { JobKind::Stop }
     }
 
-    /// Without its warm services this node is not to take it.
+    /// Returns whether this node cannot take the group because its warm services are not running.
     pub(crate) fn lacks_warmth(&self) -> bool {
         self.settings.warm && !matches!(self.state, State::Held(_) | State::Found(_)) && self.warm.state != Warmth::Warm
     }
@@ -29,7 +28,7 @@ impl Group {
         Step::job(JobKind::Cool)
     }
 
-    /// A warm service failed while the rest is being stopped, which does not mend it: it counts, and is started again then.
+    /// Records that a warm service failed while the group was stopping. It is restarted after the stop.
     pub(crate) fn lose_warmth(&mut self, now: Moment) {
         if self.warm.state == Warmth::Warm {
             self.failures.note(&self.settings.retries, self.warm.since.unwrap_or(now), now);
@@ -37,7 +36,7 @@ impl Group {
         }
     }
 
-    /// A warm service failed, or what does not belong here came back too often, on a node that does not hold the group.
+    /// Handles a failure on a standby: a warm service has failed, or a stray resource keeps reappearing.
     pub(crate) fn fail_aside(&mut self, why: &str, now: Moment) -> Step {
         let retries = self.settings.retries;
         let within = super::steps::span(retries.within);
@@ -55,9 +54,9 @@ impl Group {
                 return step;
             }
             if count > 1 {
-                often = format!(" ({count} failures here within {within})");
+                often = format!(" ({count} failures on this node within {within})");
             }
-            // It may be tried again in this moment, and would count as ready.
+            // The ban may be lifted immediately, and the failed service must not count as ready then.
             self.warm.forget();
         }
         self.give_up_aside(format!("{why}{often}"), now)
@@ -69,15 +68,14 @@ impl Group {
         Step::told(GroupChange::Unfit, why)
     }
 
-    /// For `status`.
+    /// Sets the explanation that `status` shows for an idle group.
     fn note_aside(&mut self, why: &str, now: Moment) {
         if matches!(self.state, State::Idle(_)) {
             (self.account.why, self.account.since, self.account.refusal) = (why.to_owned(), now, None);
         }
     }
 
-    /// The end of a job that concerns the warm services alone; `None` for every other one, of which what it says of them is
-    /// noted.
+    /// Updates the state of the warm services after any job. Returns a step only for `Warm` and `Cool` jobs.
     pub(crate) fn warm_job_done(&mut self, kind: JobKind, outcome: &Outcome, now: Moment) -> Option<Step> {
         if kind == JobKind::Warm {
             self.warm.alone = if let Outcome::Failed { why } = outcome { Some(why.clone()) } else { None };
@@ -87,7 +85,7 @@ impl Group {
                 self.warm.since = Some(now);
                 Warmth::Warm
             }
-            // What was started is stopped again.
+            // A failed start stops everything that it has started.
             (JobKind::Warm | JobKind::Start, Outcome::Failed { .. }) => Warmth::Cold,
             (JobKind::Cool | JobKind::Stop, Outcome::Done) => Warmth::Cold,
             (JobKind::Warm | JobKind::Cool, Outcome::Stuck { .. }) => Warmth::Stuck,
@@ -97,18 +95,18 @@ impl Group {
         };
         match (kind, outcome) {
             (JobKind::Warm, Outcome::Done) => {
-                let why = "its warm services run here".to_owned();
+                let why = "its warm services are running on this node".to_owned();
                 self.note_aside(&why, now);
                 Some(Step::told(GroupChange::Ready, why))
             }
             (JobKind::Warm, Outcome::Failed { why }) => {
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_aside(format!("could not be made ready here: {why}"), now))
+                Some(self.give_up_aside(format!("its warm services failed to start on this node: {why}"), now))
             }
             (JobKind::Warm | JobKind::Cool, Outcome::Stuck { why } | Outcome::Failed { why }) => {
-                // Without that it would be tried again at once, for as long as nobody serves.
+                // Count the failure, or else it would be retried without delay for as long as no node runs the group.
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_aside(format!("its warm services could not be stopped here: {why}"), now))
+                Some(self.give_up_aside(format!("its warm services failed to stop on this node: {why}"), now))
             }
             (JobKind::Warm | JobKind::Cool, _) => Some(Step::default()),
             _ => None,

@@ -1,5 +1,4 @@
-//! When the warm services of a group are started and stopped on a node that does not hold it.
-//! Not here: what follows from their jobs and failures (warm.rs), failures of what is held (failing.rs).
+//! Decides when a standby starts and stops the warm services of a group.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -10,10 +9,10 @@ use crate::names::NodeName;
 use crate::status::WarmStatus;
 
 impl Cluster {
-    /// One step of the warm services here. A group that is held has them by its own start.
+    /// Starts or stops the warm services on a standby. On the active node, the start of the group includes them.
     pub(crate) fn settle_warm(&mut self, index: usize) {
         let group = &self.groups[index];
-        // What could not be stopped keeps nobody from stopping the rest and leaving.
+        // A blocked group must not keep a shutdown from stopping the warm services.
         let aside = group.is_free() || self.life.is_leaving() && group.here() == ClaimState::Blocked;
         if !group.settings.warm || !aside || !self.life.hands.up || self.is_maintained(group.settings.id) {
             return;
@@ -25,27 +24,29 @@ impl Cluster {
             _ if self.is_started_whole(index) => return,
             (Warmth::Unknown | Warmth::Cold | Warmth::Stuck, None) if wanted => self.groups[index].warm_up(),
             (Warmth::Unknown | Warmth::Warm, None) if !wanted => self.groups[index].cool_down(),
-            // A start may take long, and what follows is waited for.
+            // Stop without waiting for the slow start to finish.
             (Warmth::Warming, Some(JobKind::Warm)) if !wanted => self.groups[index].cool_down(),
             _ => return,
         };
         self.carry_out(index, step);
     }
 
-    /// Its warm services could not be started here alone, and nobody serves, or a person wants it here all the same. They may listen
-    /// on its address and on no other: that is taken first, or each would wait for the other.
+    /// Returns whether to skip the warm start and start the whole group, address first.
+    ///
+    /// Warm services that bind to the service address cannot start without it. After such a failure, this avoids a
+    /// deadlock if no peer runs the group, or if an operator orders it here.
     pub(crate) fn is_started_whole(&self, index: usize) -> bool {
         let group = &self.groups[index];
         let failed_alone = group.warm.alone.is_some() && group.warm.state == Warmth::Cold;
         failed_alone && !self.life.is_leaving() && (group.is_ordered_here() || !self.is_served_elsewhere(index))
     }
 
-    /// Nothing of it runs here any more, as far as that can be reached.
+    /// Returns whether the warm services are stopped, or have failed to stop.
     pub(crate) fn is_cold(group: &Group) -> bool {
         !group.settings.warm || matches!(group.warm.state, Warmth::Cold | Warmth::Stuck)
     }
 
-    /// How far the warm services are on each node, for `status`.
+    /// Returns the state of the warm services on each node, for `status`.
     pub(crate) fn warm_status(&self, index: usize) -> Option<WarmStatus> {
         let group = self.groups.get(index).filter(|g| g.settings.warm)?;
         let id = group.settings.id;

@@ -1,5 +1,4 @@
-//! What this node has said: its numbers, and what each of the last ones said.
-//! Not here: the messages themselves, which history.rs keeps for peers that lost them.
+//! The guard's record of sent messages: their sequence numbers, and a digest of each recent one.
 
 use super::Broken;
 use crate::message::Message;
@@ -9,31 +8,31 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
 
-/// More than can be asked for again.
+/// The number of digests kept. It exceeds the size of the retransmission buffer.
 const KEPT_MAX: usize = 512;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Said {
-    /// The number before the first of this life; absent before anything was said.
+    /// The sequence number preceding the first one of this incarnation. `None` until a message is sent.
     before_first: Option<Sequence>,
     newest: (Generation, Sequence),
-    /// Numbers of this life with the digests of what they said, oldest first.
+    /// The sequence numbers and digests of this incarnation's recent messages, oldest first.
     kept: VecDeque<(Sequence, u64)>,
 }
 
 impl Said {
-    /// Numbers that an honest answer to this life of ours can name: above the first, up to the second.
+    /// Returns the range of sequence numbers that a peer can validly acknowledge. The lower bound is exclusive.
     pub(super) fn newest_in_this_life(&self) -> Option<(Sequence, Sequence)> {
         Some((self.before_first?, self.newest.1))
     }
 
-    /// Is its number not above all that were said?
+    /// Returns whether the message is a retransmission, judging by its sequence number.
     pub(super) fn has_said(&self, message: &Message) -> bool {
         let number = message.sequence.map(|sequence| (message.generation.unwrap_or_default(), sequence));
         self.before_first.is_some() && number.is_some_and(|number| number <= self.newest)
     }
 
-    /// Counts a message that is about to leave.
+    /// Records an outgoing message. It must have a new sequence number, or be an exact retransmission.
     pub(super) fn check(&mut self, message: &Message) -> Option<Broken> {
         let sequence = message.sequence?;
         let number = (message.generation.unwrap_or_default(), sequence);
@@ -54,13 +53,14 @@ impl Said {
         let before = place.and_then(|place| self.kept.get(place));
         let what = match before {
             Some((_, same)) if number.0 == self.newest.0 && *same == digest => return None,
-            Some(_) if number.0 == self.newest.0 => "says other words under that number",
-            _ => "does not go on from there",
+            Some(_) if number.0 == self.newest.0 => "the number was already used for a different message",
+            _ => "the number is out of order",
         };
         let (life, last) = (number.0.0, sequence.0);
         let (newest_life, newest) = (self.newest.0.0, self.newest.1.0);
         let what = format!(
-            "{} says number {last} of generation {life} after number {newest} of generation {newest_life}, and {what}",
+            "{} tried to send message {last} of generation {life} after message {newest} of generation \
+             {newest_life}: {what}",
             message.from
         );
         Some(Broken { rule: Assertion::S11, what, about: 0, withhold: true })
@@ -73,7 +73,7 @@ fn digest(message: &Message) -> u64 {
     folding.finish()
 }
 
-/// FNV-1a over words of eight bytes. It need not resist anybody: both messages are ours.
+/// FNV-1a over 64-bit words. It needs no collision resistance, because it only compares our own messages.
 struct Folding(u64);
 
 impl Folding {

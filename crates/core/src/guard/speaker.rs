@@ -1,5 +1,4 @@
-//! One peer as the guard hears it: its present life, what may be its next one, and how far we said that we hear it.
-//! Not here: what it says (word.rs).
+//! The guard's record of one peer: its current incarnation, candidates for the next one, and what we have acknowledged.
 
 use super::word::Word;
 use crate::beat::ClaimState;
@@ -7,34 +6,57 @@ use crate::message::{Body, Message};
 use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::time::Duration;
 
-/// One frame so far ahead of a living peer's last number does not set its word aside.
+/// A message that is more than this many sequence numbers ahead does not replace a live peer's claims by itself.
 const FAR: u64 = 500;
-/// Newer lives heard at once; more are forged.
+/// Maximum number of candidate incarnations per peer. More can only come from forged messages.
 const LIVES_MAX: usize = 4;
 
 type Number = (Generation, Sequence);
 
+/// The reason why a sequence number of a peer must not be acknowledged or persisted.
+#[derive(Debug)]
+pub(super) enum SequenceError {
+    Decreased { number: Number, before: Number },
+    NeverReceived { number: Number, highest: Number },
+}
+
+impl fmt::Display for SequenceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let show = |(generation, sequence): Number| format!("{} (generation {})", sequence.0, generation.0);
+        match *self {
+            Self::Decreased { number, before } => {
+                write!(f, "{} is below the previous number, {}", show(number), show(before))
+            }
+            Self::NeverReceived { number, highest } => {
+                write!(f, "{} is above the highest number received, {}", show(number), show(highest))
+            }
+        }
+    }
+}
+
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Speaker {
     pub(super) name: NodeName,
-    /// Heard before this life of ours.
+    /// The last message received before this daemon started.
     floor: Number,
     highest: Number,
     word: Option<Word>,
-    /// Of newer lives, or far ahead, while the known one was heard lately; one for each, as some may be recorded or forged.
+    /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
+    /// forged.
     next: Vec<Word>,
-    /// Our beats have named its newest number since it began its life.
+    /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
     settled: bool,
     named: Number,
     remembered: Number,
-    /// The earliest verdict that what was observed allows.
+    /// The shortest failure timeout that the observed heartbeat gaps allow.
     pub(super) early: Option<Duration>,
-    /// The same, since its machine refuses beats and nothing was heard of it.
+    /// The shortest failure timeout allowed while the peer is silent and its host reports the heartbeat port as closed.
     #[serde(default)]
     pub(super) refused: Option<Duration>,
-    /// The same, since its machine was asked for: nothing of it answered after a cable to it went dead, or it did and nobody has its
+    /// The shortest failure timeout allowed after a host probe. If the host answered, it is the lifetime of its
     /// addresses.
     #[serde(default, alias = "powerless")]
     pub(super) examined: Option<Duration>,
@@ -58,7 +80,8 @@ impl Speaker {
         }
     }
 
-    /// Counts a message. True: it must change nothing. `said`: our numbers that it can acknowledge.
+    /// Records a message. Returns true if it is a duplicate or outdated, and so must have no effect. `said` is the
+    /// range of our sequence numbers that it may acknowledge.
     pub(super) fn hear(
         &mut self,
         message: &Message,
@@ -79,8 +102,11 @@ impl Speaker {
         self.highest = before.max(number);
         let Some(word) = &mut self.word else {
             self.word = Word::begun(message, number, now);
-            if let Some(word) = self.word.as_mut().filter(|_| before.0 == generation) {
-                // Questions that came before the first beat and were said after it: what they have overtaken is late.
+            if let Some(word) = &mut self.word
+                && before.0 == generation
+            {
+                // Later messages may have arrived before this first heartbeat. Everything below their numbers counts as
+                // late.
                 word.overtake(before.1.0, FAR);
             }
             return false;
@@ -88,7 +114,7 @@ impl Speaker {
         if generation < word.life {
             let known = generation <= self.named.0;
             if !known {
-                // The later life may be a forged one that came first; which is true shows when our beats name it.
+                // The higher generation may have been forged. Track both until our heartbeats acknowledge one.
                 self.hear_next(message, number, now);
             }
             return known;
@@ -103,7 +129,7 @@ impl Speaker {
         let fresh = now.since(word.at) < deadtime;
         if generation == word.life && (!fresh || sequence.0 - word.top <= FAR) {
             word.advance(message, sequence.0, now);
-            // The known life goes on. Only that says that a daemon is there: an older one may be a recording.
+            // Only a new message of the current incarnation proves that the daemon is up. An older one may be replayed.
             (self.refused, self.examined) = (None, None);
             self.next.clear();
             return false;
@@ -116,7 +142,7 @@ impl Speaker {
         false
     }
 
-    /// That life of it is the present one, if it has begun.
+    /// Makes the first candidate that matches `it` the current incarnation.
     fn go_on_in(&mut self, it: impl Fn(&Word) -> bool) {
         if let Some(place) = self.next.iter().position(it) {
             let word = self.next.swap_remove(place);
@@ -127,17 +153,17 @@ impl Speaker {
 
     fn hear_next(&mut self, message: &Message, number: Number, now: Moment) {
         let sequence = number.1.0;
-        // One frame far ahead within a life that waits may be forged like one of the known life.
+        // Match candidates by sequence number too: a message far ahead within the same generation may be forged.
         if let Some(next) = self.next.iter_mut().find(|next| is_near(next, number)) {
             if sequence > next.top {
                 next.advance(message, sequence, now);
             } else {
-                // A goodbye may have overtaken the beat that frees everything.
+                // A shutdown notice may have overtaken the heartbeat that releases the groups.
                 next.supplement(message, sequence);
             }
         } else if let Some(begun) = Word::begun(message, number, now) {
             self.next.push(begun);
-            // Of a life that is there more is heard than one number; forged ones may be far apart within one life.
+            // Evict the candidate with the fewest messages: a real incarnation sends many consecutive ones.
             if self.next.len() > LIVES_MAX
                 && let Some((least, _)) = self.next.iter().enumerate().min_by_key(|(_, next)| next.heard())
             {
@@ -158,15 +184,15 @@ impl Speaker {
         }
     }
 
-    /// This node did not run for this long, and could not have heard anything.
+    /// Discounts a stall of this node, during which it could not receive anything.
     pub(super) fn excuse(&mut self, now: Moment, stall: Duration) {
         for word in self.word.iter_mut().chain(&mut self.next) {
             word.at = (word.at + stall).min(now);
         }
     }
 
-    /// What it said of a group within the last dead time of our own running time, and how long ago. While newer lives
-    /// have begun to speak, all of them must hold it.
+    /// Returns the peer's claim on a group and its age, if it is younger than `deadtime`. The group counts as held only
+    /// if all candidate incarnations agree.
     pub(super) fn claim(
         &self,
         group: GroupId,
@@ -185,48 +211,45 @@ impl Speaker {
         }
     }
 
-    /// Does nothing of it wait to be believed?
+    /// Returns whether the peer's current incarnation is accepted, with no candidate pending.
     pub(super) fn is_settled(&self) -> bool {
         self.settled
     }
 
-    /// A beat of ours says that we heard it so far.
+    /// Records that our heartbeat acknowledges the peer's message `number`.
     ///
     /// # Errors
-    /// It is more than was heard, or less than was said before.
-    pub(super) fn is_named(&mut self, number: Number) -> Result<(), String> {
+    /// Fails if `number` is above the highest one received, or below the previous one.
+    pub(super) fn is_named(&mut self, number: Number) -> Result<(), SequenceError> {
         let before = std::mem::replace(&mut self.named, number);
-        // Questions have higher numbers than the beat that is named.
+        // `top` may exceed `number`: only heartbeats are acknowledged, and other messages may have followed.
         self.go_on_in(|next| is_near(next, number) && next.top >= number.1.0);
         self.settled |= number == self.highest && self.next.is_empty();
-        self.in_order(before, number, "our beat names it as heard")
+        self.in_order(before, number)
     }
 
-    /// How far it was heard is about to be written to disk.
+    /// Records that `number` is about to be persisted as the last message received from the peer.
     ///
     /// # Errors
-    /// As [`Speaker::is_named`].
-    pub(super) fn is_remembered(&mut self, number: Number) -> Result<(), String> {
+    /// Fails in the same cases as [`Speaker::is_named`].
+    pub(super) fn is_remembered(&mut self, number: Number) -> Result<(), SequenceError> {
         let before = self.remembered.max(self.floor);
         self.remembered = before.max(number);
-        self.in_order(before, number, "it would go to disk as heard")
+        self.in_order(before, number)
     }
 
-    fn in_order(&self, before: Number, number: Number, how: &str) -> Result<(), String> {
-        let against = match () {
-            () if number < before => ("it was already", before),
-            () if number > self.highest => ("the highest that came is", self.highest),
-            () => return Ok(()),
-        };
-        let ((life, last), (why, (other_life, other))) = (number, against);
-        Err(format!(
-            "number {} of generation {} of {}: {how}, but {why} number {} of generation {}",
-            last.0, life.0, self.name, other.0, other_life.0
-        ))
+    fn in_order(&self, before: Number, number: Number) -> Result<(), SequenceError> {
+        if number < before {
+            Err(SequenceError::Decreased { number, before })
+        } else if number > self.highest {
+            Err(SequenceError::NeverReceived { number, highest: self.highest })
+        } else {
+            Ok(())
+        }
     }
 }
 
-/// Does that number go on in what was heard of its life?
+/// Returns whether a message has the candidate's generation and a sequence number close to its newest one.
 fn is_near(next: &Word, (life, sequence): Number) -> bool {
     next.life == life && next.top.abs_diff(sequence.0) <= FAR
 }

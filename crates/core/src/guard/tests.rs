@@ -1,4 +1,4 @@
-//! The guard alone, fed with what a wrong core would do, and a whole cluster whose core is made to do wrong.
+//! Unit tests that feed the guard the outputs of a faulty core.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -17,7 +17,7 @@ fn at(ms: u64) -> Moment {
     Moment::from_ms(1_000_000 + ms)
 }
 
-/// A node `b` whose hands has found nothing; the dead time is ten seconds, the group is at home on `a`.
+/// Returns the guard of node `b`, where the group is stopped. Deadtime is 10 s, and `a` is the home node.
 fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
     let ms = Duration::from_millis;
     let settings = Settings {
@@ -29,6 +29,7 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         groups: vec![GroupSettings {
             id: GroupId::of_key(KEY),
             key: KEY.into(),
+            label: None,
             nodes: vec![name("a"), name("b")],
             interfaces: vec![],
             probe: crate::Probing::Off,
@@ -117,7 +118,7 @@ fn s4_counts_own_running_time_only() {
     assert_eq!(start(&mut guard, 13_000), Ok(()));
 }
 
-/// The clock of a machine that sleeps may stand still, and the stall is told all the same.
+/// The clock of a suspended host may stand still, although the full stall is reported.
 #[test]
 fn s4_a_holder_silent_for_long_is_not_heard_anew_because_this_node_slept() {
     let mut guard = guard(&[]);
@@ -135,13 +136,14 @@ fn s4_a_refused_beat_shortens_it_until_the_same_life_speaks_again() {
         let mut guard = guard(&[]);
         hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
         guard.note(at(1000), &refused);
-        // What an older life said may be a recording.
+        // A message of an older generation may be replayed, so it proves nothing.
         hears(&mut guard, 1100, beat("a", life, 2, ClaimState::Running, &[]));
         assert_eq!(start(&mut guard, 4000), word, "life {life}");
     }
 }
 
-/// Of a peer that had stood still and was killed: what it does next is told by its next life, which has not looked yet.
+/// The peer stalls and is killed. Its next incarnation claims `Stopping` only because it has not inspected the group
+/// yet.
 #[test]
 fn s7_a_goodbye_that_overtakes_the_last_beat_is_a_word_of_that_life() {
     let mut guard = guard(&[]);
@@ -291,7 +293,7 @@ fn a_forged_newer_life_hides_none_that_says_otherwise() {
     assert_eq!(start(&mut guard, 6), Err(Assertion::S4), "it is the present life, whatever others say");
 }
 
-/// It stops everything and leaves while it waits to be believed.
+/// The restarted peer stops the group and shuts down before its new incarnation is accepted.
 #[test]
 fn a_goodbye_in_a_life_that_waits_hides_no_beat_that_it_overtook() {
     let mut guard = guard(&[]);
@@ -303,7 +305,7 @@ fn a_goodbye_in_a_life_that_waits_hides_no_beat_that_it_overtook() {
     assert_eq!(start(&mut guard, 1203), Ok(()));
 }
 
-/// The true numbers of that life came after it, and were passed over.
+/// The real messages arrive after the forged one, with lower numbers, and must not be ignored.
 #[test]
 fn a_number_forged_far_ahead_in_a_life_that_waits_hides_none_of_its_words() {
     let mut guard = guard(&[]);
@@ -318,7 +320,7 @@ fn a_number_forged_far_ahead_in_a_life_that_waits_hides_none_of_its_words() {
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "it goes on in that life");
 }
 
-/// A copy of the machine says whatever it says, in an older life and with numbers far apart.
+/// A clone of the peer sends messages with an older generation and widely spaced numbers.
 #[test]
 fn many_forged_words_drive_out_none_of_a_life_that_goes_on() {
     let mut guard = guard(&[]);
@@ -341,7 +343,7 @@ fn a_life_that_is_named_by_its_beat_is_the_present_one_also_behind_a_question() 
     assert!(guard.judge_start(&guard.groups[0], at(4)).is_ok(), "somebody speaks of the life before");
 }
 
-/// Questions that had come before the first beat did not count.
+/// A request that arrives before the first heartbeat still raises the highest sequence number.
 #[test]
 fn what_a_question_before_the_first_beat_had_overtaken_is_no_sign_of_life() {
     let mut guard = guard(&[]);

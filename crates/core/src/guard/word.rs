@@ -1,5 +1,4 @@
-//! The word of one peer in one life of it: how far it was heard, and what it said last of each group.
-//! Not here: which life counts (speaker.rs).
+//! The guard's record of one incarnation of a peer: the messages received, and its latest claims.
 
 use crate::beat::{Beat, ClaimState};
 use crate::message::{Body, Hold, Message};
@@ -10,31 +9,31 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Word {
     pub(super) life: Generation,
-    /// The highest number heard.
+    /// The highest sequence number received.
     pub(super) top: u64,
-    /// Which of the numbers up to it were heard: bit `n` stands for `top - n`.
+    /// A bitmap of the sequence numbers received: bit `n` stands for `top - n`.
     seen: u128,
-    /// When its newest message came; moved on by stalls of ours.
+    /// The arrival time of the newest message, moved forward by the stalls of this node.
     pub(super) at: Moment,
-    /// Number of the newest beat.
+    /// The sequence number of the newest heartbeat.
     said: u64,
     claims: Vec<(GroupId, ClaimState)>,
     halves: Halves,
 }
 
-/// What a Heartbeat says that it holds: groups whose home is this node, and all others.
+/// The groups that a legacy peer reports running: those whose home is this node (`ours`), and the rest (`theirs`).
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Halves {
     ours: bool,
     theirs: bool,
-    /// It offered these and has not yet let go.
+    /// The groups that the peer has offered to hand over, but not yet stopped.
     offered: Option<Hold>,
-    /// It answers to what we say now, so it is no recording.
+    /// The peer has acknowledged a message of this incarnation, so its reports are not replayed ones.
     answers: bool,
 }
 
 impl Word {
-    /// A life begins with a beat.
+    /// Starts the record of an incarnation. Returns `None` unless the message is a heartbeat.
     pub(super) fn begun(message: &Message, number: (Generation, Sequence), now: Moment) -> Option<Word> {
         if !matches!(message.body, Body::Status { .. }) {
             return None;
@@ -45,11 +44,11 @@ impl Word {
         Some(word)
     }
 
-    /// Its newest message.
+    /// Records a message with a new highest sequence number.
     pub(super) fn advance(&mut self, message: &Message, number: u64, now: Moment) {
         let steps = u32::try_from(number.saturating_sub(self.top)).unwrap_or(u32::MAX);
         self.seen = self.seen.checked_shl(steps).unwrap_or(0) | 1;
-        // Whatever it is: a goodbye that overtook the last beat is a sign of that life, too.
+        // Any kind of message shows that the peer is alive, even a shutdown notice that overtook the last heartbeat.
         (self.top, self.at) = (number, now);
         match &message.body {
             Body::Status { beat, .. } => {
@@ -62,7 +61,7 @@ impl Word {
         }
     }
 
-    /// A number beyond its first one had come before, if it is not very far.
+    /// Records a higher sequence number that arrived before the first heartbeat, unless it is more than `far` ahead.
     pub(super) fn overtake(&mut self, number: u64, far: u64) {
         let steps = number.saturating_sub(self.top);
         if steps > 0 && steps <= far {
@@ -78,7 +77,7 @@ impl Word {
         }
     }
 
-    /// It was overtaken, but not by a beat: what it claims is still the newest word. It is no sign of life.
+    /// Takes the claims of a late heartbeat if no newer heartbeat has arrived. The peer's timeout is not restarted.
     pub(super) fn supplement(&mut self, message: &Message, number: u64) {
         if let Body::Status { beat: Some(beat), .. } = &message.body
             && number > self.said
@@ -88,7 +87,8 @@ impl Word {
         }
     }
 
-    /// A number that is not above the highest: was it heard before? One too far back to be known counts as new.
+    /// Marks a late message as received, and returns whether it is a duplicate. A number older than the bitmap counts
+    /// as new.
     pub(super) fn was_heard(&mut self, number: u64) -> bool {
         let back = u32::try_from(self.top.saturating_sub(number)).unwrap_or(u32::MAX);
         let Some(bit) = 1_u128.checked_shl(back) else { return false };
@@ -97,17 +97,17 @@ impl Word {
         before
     }
 
-    /// How many of its last numbers were heard.
+    /// Returns how many of the last 128 sequence numbers were received.
     pub(super) fn heard(&self) -> u32 {
         self.seen.count_ones()
     }
 
-    /// It acknowledged something that only this life of ours has said.
+    /// Records that the peer has acknowledged a message of our current incarnation.
     pub(super) fn answers(&mut self) {
         self.halves.answers = true;
     }
 
-    /// Its standing towards a group, by its own last word.
+    /// Returns the state of a group on the peer, according to its latest report.
     pub(super) fn state(&self, group: GroupId, at_home: bool, judges_halves: bool) -> ClaimState {
         if let Some((_, state)) = self.claims.iter().find(|(g, _)| *g == group) {
             return *state;
@@ -120,7 +120,7 @@ impl Word {
 
 impl Halves {
     fn report(&mut self, hold: Hold, full: bool) {
-        // Its `local` are the groups at home there.
+        // In the peer's report, `local` means the groups whose home is the peer.
         let (theirs, ours) = (matches!(hold, Hold::Local | Hold::All), matches!(hold, Hold::Foreign | Hold::All));
         let all = full || hold == Hold::None;
         (self.ours, self.theirs) = if all { (ours, theirs) } else { (self.ours || ours, self.theirs || theirs) };

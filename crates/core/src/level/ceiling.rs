@@ -1,5 +1,4 @@
-//! Levels 2 to 4: whether a partition is survived, and whether the data are safe.
-//! Not here: the single faults that keep a cluster below level 2 (level.rs).
+//! Protection levels 2 to 4: whether the cluster survives a partition, and whether its data is safe.
 
 use super::{Evidence, GroupSafeguards, Limit, Safeguards, Storage};
 
@@ -24,7 +23,7 @@ pub fn ceiling(safeguards: &Safeguards, evidence: &Evidence) -> Limit {
         }
     };
     match safeguards.groups.iter().find_map(|group| Some((group, unsafe_storage(group)?))) {
-        Some((group, storage)) => Limit::UnsafeData { group: group.key.clone(), storage },
+        Some((group, storage)) => Limit::UnsafeData { group: group.label.clone(), storage },
         None if safeguards.groups.iter().all(|group| group.storage == Storage::None) => Limit::NoData,
         None if evidence.replica_not_ready => Limit::ReplicaNotReady,
         None => Limit::None,

@@ -1,4 +1,5 @@
-//! The rule on examples, above all with evidence. The simulator's property test covers configurations without faults.
+//! Examples of protection levels, mainly with failed safeguards. The simulator's property test covers configurations
+//! without faults.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -11,7 +12,7 @@ fn links(names: &str) -> Vec<LinkName> {
 fn pair(names: &str, storage: &[Storage]) -> Safeguards {
     let ms = Duration::from_millis;
     let group = |storage: &Storage| GroupSafeguards {
-        key: format!("{storage:?}"),
+        label: format!("{storage:?}"),
         nodes: ["alpha", "beta"].map(|name| NodeName::new(name).unwrap()).into(),
         interfaces: links("eth0"),
         probed: true,

@@ -1,5 +1,4 @@
-//! What operators asked for, and is under way.
-//! Not here: setting it in motion (orders.rs), the answers (progress.rs).
+//! The state of operator requests that are in progress.
 
 use crate::input::AskId;
 use crate::names::{NodeName, Sequence};
@@ -8,27 +7,28 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The limit for an order that nobody works on. Then the operator gets a true answer: not yet.
+/// A move request times out after this long without any start or stop of its groups.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Asks {
     pub(crate) pending: Vec<Pending>,
-    /// This node is about to end and to leave everything running.
+    /// A planned restart that waits for the peers' confirmation.
     pub(crate) restart: Option<Restart>,
     #[serde(default)]
     pub(crate) halt: Option<Halt>,
 }
 
-/// A question whose work is under way.
+/// A move request that is in progress.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Pending {
     pub(crate) id: AskId,
     pub(crate) wanted: Wanted,
-    /// Index of each group, and its epoch when the question came.
+    /// The index of each group, and its epoch when the request arrived.
     pub(crate) groups: Vec<(usize, u64)>,
     pub(crate) deadline: Moment,
-    /// When any of them was last being started or stopped on some node, which takes its time and has deadlines of its own.
+    /// The last time that any of the groups was starting or stopping. That extends the deadline, as jobs have their own
+    /// timeouts.
     #[serde(default)]
     pub(crate) worked_on: Moment,
 }
@@ -39,28 +39,28 @@ pub(crate) enum Wanted {
     Here,
 }
 
-/// This node wants maintenance, and waits for the others to confirm it.
+/// A maintenance request that waits for the peers' confirmation.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Halt {
     pub(crate) id: AskId,
-    /// Of the record that says so.
+    /// The number of the maintenance record to be confirmed.
     pub(crate) number: u64,
     pub(crate) asked: Moment,
-    /// The peers that were alive then: one that falls silent since has not confirmed.
+    /// The peers that were alive at the request. Each must confirm, even if it goes silent.
     pub(crate) living: Vec<NodeName>,
-    /// What is put back when somebody does not.
+    /// The state to restore if a peer does not confirm.
     pub(crate) before: Maintenance,
 }
 
-/// This node wants to end.
+/// A restart request that waits for the peers' confirmation.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Restart {
     pub(crate) id: AskId,
     pub(crate) within: Duration,
     pub(crate) asked: Moment,
-    /// The peers that were alive then: one that falls silent since has not confirmed.
+    /// The peers that were alive at the request. Each must confirm, even if it goes silent.
     pub(crate) living: Vec<NodeName>,
-    /// The first beat that says so, and when. The addresses' time counts from here, the others' wait from when they
-    /// hear it, so theirs is the longer one.
+    /// The first heartbeat that announced the restart, and its time. The address lifetime counts from sending it, the
+    /// peers' wait from receiving it, so the addresses expire first.
     pub(crate) said: Option<(Sequence, Moment)>,
 }

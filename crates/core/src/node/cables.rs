@@ -1,5 +1,4 @@
-//! Media and cables of this node that come and go.
-//! Not here: what links bring (peer/hearing.rs).
+//! Handles changes of the local links: opening, failure, carrier, and the power signal of serial cables.
 
 use super::media::Connectivity;
 use crate::cluster::Cluster;
@@ -10,14 +9,14 @@ use crate::outside::Power;
 use crate::peer::{Cut, Examination};
 use std::time::Duration;
 
-/// After several losses a contact must hold this long before its next loss is a sign.
+/// A flapping cable must stay up for this long before its next loss suggests a power failure of the peer.
 const HOLDS: Duration = Duration::from_secs(5);
 
 impl Cluster {
     pub(crate) fn medium_changed(&mut self, link: LinkName, open: bool, why: String) {
         let Some(medium) = self.media.links.get_mut(&link) else { return };
         let changed = medium.open != open || medium.detail != why;
-        // Nobody lives behind a cable that says so.
+        // No heartbeats can be expected on a serial link whose other end has no power.
         let returns = open && !medium.open && medium.power != Some(Power::Lost);
         medium.open = open;
         medium.detail.clone_from(&why);
@@ -29,7 +28,7 @@ impl Cluster {
         }
     }
 
-    /// The addresses of a group belong elsewhere than before, or have lost or found their place.
+    /// Updates the interfaces that a group's service addresses belong to.
     pub(crate) fn placed(&mut self, group: GroupId, Place { interfaces, lacks }: Place) {
         let Some(index) = self.index_of(group) else { return };
         let group = &mut self.groups[index];
@@ -40,7 +39,8 @@ impl Cluster {
         }
     }
 
-    /// Interfaces come and go on some machines, for containers for example; those that nothing here needs are passed over.
+    /// Records a carrier change. Interfaces that no link or group uses are ignored, as container hosts create many of
+    /// them.
     pub(crate) fn carrier_changed(&mut self, interface: String, carrier: bool) {
         let needed = self.settings.links.iter().any(|link| *link.0 == *interface)
             || self.groups.iter().any(|group| group.settings.interfaces.contains(&interface));
@@ -62,27 +62,29 @@ impl Cluster {
         }
     }
 
-    /// What a serial cable says of the machine at its other end.
+    /// Records the peer's power state as signalled by a serial cable.
     pub(crate) fn power_changed(&mut self, link: &LinkName, power: Power) {
         let Some(medium) = self.media.links.get_mut(link) else { return };
         medium.proven |= power == Power::Lost;
         match medium.power.replace(power) {
             before if before == Some(power) => {}
             _ if power == Power::Lost => self.suspect_behind(link),
-            // Plugged in again, or switched on.
+            // The cable was plugged in again, or the peer was powered on.
             Some(Power::Lost) => self.media.reconnect(self.clock.now, self.deadtime()),
             _ => {}
         }
     }
 
-    /// A cable went dead. The machine behind it may have lost its power, which is a sign (peer/signs.rs). Not so on the network
-    /// of the clients: a switch is there, and questions would delay the release that the other medium has to carry.
+    /// Suspects a power failure of the peers on a link that has lost its signal.
+    ///
+    /// Service networks are exempt: their cable leads to a switch, and liveness requests would delay the release that
+    /// the remaining link must carry.
     fn suspect_behind(&mut self, link: &LinkName) {
         if self.groups.iter().any(|group| group.settings.interfaces.iter().any(|i| **i == *link.0)) {
             return;
         }
         let (now, pause) = (self.clock.now, self.keepalive());
-        // A contact that was back for a moment only is a bad one, and tells nothing. One loss is usual while both machines boot.
+        // Ignore a flapping cable. One earlier loss is tolerated, because that is normal while both nodes boot.
         let (held, holds) = (now.since(self.media.reconnected), HOLDS.max(pause));
         let losses = self.media.links.get_mut(link).map_or(0, |medium| {
             let before = if held < holds { medium.losses } else { 0 };

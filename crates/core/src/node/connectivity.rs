@@ -1,6 +1,7 @@
-//! Does this node reach anybody while its peer is silent? A switch port can have carrier and pass nothing, above all while the
-//! spanning tree examines a cable that was just plugged in (decision 45).
-//! Not here: the comparison with a peer that is still heard (outlook.rs), the probes (systole, hands).
+//! Checks whether this node reaches any neighbour while its peer is silent.
+//!
+//! A switch port can have carrier and still drop all traffic, especially while spanning tree examines a cable that was
+//! just plugged in (decision 45).
 
 use super::media::Connectivity;
 use crate::cluster::Cluster;
@@ -8,11 +9,13 @@ use crate::peer::Peer;
 use crate::time::Moment;
 use std::time::Duration;
 
-/// The classic spanning tree blocks a port for up to 50 s. After that, the router may be dead as well as the peer.
+/// The longest wait for a blocked port; classic spanning tree needs up to 50 s. After that, assume that router and peer
+/// are both down.
 const BLOCKED_AT_MOST: Duration = Duration::from_secs(60);
-/// A host counts as answering until it is probed. Each has been after this time, even if a failover has used up a second's ARP frames.
+/// The time after which every neighbour has been probed, even if a failover has used up one second's ARP budget. Until
+/// then, an unprobed host counts as answering.
 const ALL_PROBED_AFTER: Duration = Duration::from_millis(2400);
-/// The claims say for this much longer that this node was cut off, so that the peer hears it.
+/// Keep reporting the loss of connectivity for this long after it ends, so that the report reaches the peer.
 const REPORTED_FOR: Duration = Duration::from_secs(1);
 
 impl Cluster {
@@ -31,10 +34,13 @@ impl Cluster {
         };
     }
 
-    /// Has this node regained its carrier, or taken a group over by silence alone, and not heard its peer since?
+    /// Returns whether the peer has been silent since this node regained its carrier, or took over on a timeout alone.
     fn is_connectivity_doubtful(&self) -> bool {
         let can_check = self.settings.continuity && self.settings.outside && self.life.hands.up;
-        let Some(peer) = self.partner().filter(|_| can_check) else { return false };
+        if !can_check {
+            return false;
+        }
+        let Some(peer) = self.partner() else { return false };
         let has_taken = || self.groups.iter().any(|group| group.hold().is_some_and(|hold| hold.taken_from.is_some()));
         let is_doubtful = self.replugged_at(peer).is_some() || !peer.is_alive() && !peer.is_down() && has_taken();
         is_doubtful && self.service_links().any(|link| self.media.works(link))
@@ -44,7 +50,8 @@ impl Cluster {
         self.media.isolated_until.filter(|at| peer.heard.last < Some(*at))
     }
 
-    /// `None` until the probes have had their time. A node that knows no neighbour has no reason to doubt its port.
+    /// Returns whether any neighbour answers, or `None` while that is unknown. Without known neighbours, the port is
+    /// assumed to work.
     fn reaches_neighbour(&self, since: Moment) -> Option<bool> {
         let outside = &self.media.outside;
         if outside.looks.is_empty() || outside.hosts.keys().count() < outside.looks.len() {
@@ -78,13 +85,14 @@ impl Cluster {
         }
     }
 
-    /// Is the carrier back, and is it too early to expect the peer's heartbeats?
+    /// Returns whether the carrier came back too recently to expect the peer's heartbeats.
     pub(crate) fn may_port_be_blocked(&self) -> bool {
         let unheard = self.partner().filter(|peer| self.replugged_at(peer).is_some());
         unheard.is_some_and(|peer| peer.is_alive() || self.port_blocked_until(peer).is_some())
     }
 
-    /// Until when the silence of that peer may come from a blocked port. Once the port passes frames, the peer gets a deadtime.
+    /// Returns until when a blocked switch port may explain the peer's silence. Once the port forwards, the peer gets
+    /// one deadtime.
     pub(crate) fn port_blocked_until(&self, peer: &Peer) -> Option<Moment> {
         let latest = self.replugged_at(peer)? + BLOCKED_AT_MOST;
         let until = match self.media.connectivity {

@@ -1,5 +1,4 @@
-//! How the life of this node goes on: it becomes active, and leaves in good order.
-//! Not here: a restart that leaves everything running (restart.rs).
+//! The lifecycle of this node: becoming active, and shutting down cleanly.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -11,13 +10,13 @@ use crate::output::{Event, Output};
 use crate::peer::Presence;
 use std::time::Duration;
 
-/// How long a node that has said goodbye to a Heartbeat stays to repeat it: that one asks within a quarter of a second,
-/// but acts only every keepalive or two. The original stays for two seconds.
+/// The bounds on how long to stay up after a shutdown notice, so that a legacy peer can request it again. That peer
+/// asks within 250 ms, but acts only every one or two keepalives. Heartbeat itself stays for 2 s.
 const LINGER_MIN: Duration = Duration::from_secs(1);
 const LINGER_MAX: Duration = Duration::from_secs(4);
 
 impl Cluster {
-    /// Active as soon as every other node is accounted for.
+    /// Switches to `Active` once every peer has sent a heartbeat or has timed out.
     pub(crate) fn know_own_state(&mut self) {
         let accounted = self.peers.values().all(|p| p.presence != Presence::NeverHeard);
         if self.life.state == NodeState::Up && accounted {
@@ -26,7 +25,7 @@ impl Cluster {
         }
     }
 
-    /// When everything is released: goodbye, and the end.
+    /// Completes a shutdown: once all groups are released, sends the shutdown notice and exits.
     pub(crate) fn farewell(&mut self) {
         let waiting =
             |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Stopping);
@@ -48,7 +47,8 @@ impl Cluster {
                 if self.groups.iter().all(|g| g.here() != ClaimState::Blocked) {
                     self.say_goodbye();
                     if self.old_peer().is_some() {
-                        // Our beats of the next moments show it a lost goodbye, and it can ask for it again.
+                        // Keep sending heartbeats for a while, so that the legacy peer can detect a lost notice and
+                        // request it again.
                         let patience = self.keepalive().saturating_mul(2);
                         let until = self.clock.now + patience.clamp(LINGER_MIN, LINGER_MAX);
                         self.life.course = Course::Farewell { until };

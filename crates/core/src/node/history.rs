@@ -1,5 +1,4 @@
-//! What this node has said, kept so that a peer that lost a message can have it again.
-//! Not here: who may ask, and the sending itself, which stamps and signs afresh.
+//! The retransmission buffer: sent messages that a legacy peer may request again.
 
 use crate::message::{Body, Message};
 use crate::names::Sequence;
@@ -8,25 +7,26 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Messages kept, as in Heartbeat.
+/// Maximum number of buffered messages, as in Heartbeat.
 const KEPT_MAX: usize = 500;
-/// Beats of a cluster with very many groups are long; this many claims and names in all are kept at most (about 2 MB).
+/// Maximum total of claims and acknowledgements in the buffer (about 2 MB). It bounds memory when there are many
+/// groups.
 const WEIGHT_MAX: usize = 20_000;
-/// The same number is not said again sooner.
+/// Minimum interval between two retransmissions of the same message.
 const AGAIN: Duration = Duration::from_millis(240);
 /// One request gets this many messages at most.
 const PER_REQUEST: u64 = 50;
-/// All requests of all peers together get this many in each [`WINDOW`]: a flood of requests must not become a flood of
-/// answers. The window is the time after which Heartbeat asks again.
+/// Maximum number of responses to all peers per [`WINDOW`], so that a flood of requests is not amplified. The window is
+/// Heartbeat's retry interval.
 const PER_WINDOW: u32 = 50;
 const WINDOW: Duration = Duration::from_millis(250);
 
-/// The answer to a request.
+/// The response to a retransmission request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Again {
-    /// Say it as it was.
+    /// Send this message again, unchanged.
     Say(Box<Message>),
-    /// It is no longer here; the word of Heartbeat for it.
+    /// The message is no longer buffered. The string is the reason as the legacy protocol spells it.
     Gone(Sequence, &'static str),
 }
 
@@ -37,7 +37,7 @@ struct Kept {
     said_again: Option<Moment>,
 }
 
-/// The newest messages of this life, oldest first.
+/// The most recent messages of this incarnation, oldest first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct History {
     kept: VecDeque<Kept>,
@@ -47,7 +47,7 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Keeps a message that has a number; the oldest ones make room.
+    /// Buffers a message that has a sequence number, evicting the oldest ones if necessary.
     pub(crate) fn keep(&mut self, message: &Message) {
         let Some(number) = message.sequence else { return };
         self.weight += weight(message);
@@ -58,13 +58,14 @@ impl History {
         }
     }
 
-    /// Nobody will ask, or a new life begins.
+    /// Empties the buffer, when no peer needs it or a new incarnation begins.
     pub(crate) fn clear(&mut self) {
         self.kept.clear();
         self.weight = 0;
     }
 
-    /// What to send for a request. `said` are the first and the last number of this life.
+    /// Returns the responses to a retransmission request. `said` is the first and last sequence number of this
+    /// incarnation.
     pub(crate) fn again(
         &mut self,
         from: Sequence,

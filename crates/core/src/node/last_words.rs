@@ -1,6 +1,7 @@
-//! What hands may say in this node's name when heart has died without a word and everything is released: a beat with
-//! nothing held, and the goodbye, so that nobody has to wait for the dead time.
-//! Not here: whether everything is released, keys, sending.
+//! The crash notice: a heartbeat that claims no group, followed by a shutdown notice.
+//!
+//! The hands process sends it after the heart process has died and all groups are stopped, so that the peers need not
+//! wait for deadtime.
 
 use crate::beat::{Beat, ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -10,14 +11,15 @@ use crate::node::Course;
 use crate::node::speaking::GOODBYES;
 use crate::time::ms;
 
-/// The distance above our newest number. It is more than heart sends before its next last words, and too little to
-/// look like a leap (peer/candidate.rs).
+/// The offset of the crash notice above our newest sequence number. It exceeds what is sent before the notice is
+/// renewed, but is too small for a peer to treat as a suspicious jump.
 const AHEAD: u64 = 64;
 
 impl Cluster {
-    /// The goodbye of a heart that dies now. Nothing when there is none to say: a failed stop left something here, or
-    /// the goodbye is said already. They hold for
-    /// [`Cluster::LAST_WORDS_HOLD`] more messages.
+    /// Returns the messages to send if the heart process dies. They stay valid for [`Cluster::LAST_WORDS_HOLD`] more
+    /// messages.
+    ///
+    /// The list is empty if a group has failed to stop, or if the shutdown notice was already sent.
     pub fn last_words(&self) -> Vec<Message> {
         if matches!(self.life.course, Course::Farewell { .. } | Course::Ended)
             || self.groups.iter().any(|g| g.here() == ClaimState::Blocked)
@@ -31,14 +33,13 @@ impl Cluster {
         numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
     }
 
-    /// After this many messages the last words have to be made anew.
+    /// The number of messages after which the crash notice must be rebuilt.
     pub const LAST_WORDS_HOLD: u64 = AHEAD / 4;
 
     fn last_status(&self) -> Body {
         let mut claims: Vec<_> = self.groups.iter().map(|g| g.claim(Fitness::Unable)).collect();
         for claim in claims.iter_mut().filter(|claim| claim.state != ClaimState::Idle) {
-            // Not an orderly end: a node that restarts and dies again and again with a group shall not get it
-            // each time.
+            // Mark running groups as failed, so that a node in a crash loop does not get them back each time.
             if claim.state.runs() {
                 claim.fitness = Fitness::Failed;
             }

@@ -1,5 +1,4 @@
-//! The present life of this node: who it is, how far it has come, and how it ends.
-//! Not here: its numbers (voice.rs).
+//! The current incarnation of this node, that is, this run of the daemon: its identity and lifecycle state.
 
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, NodeName, Sequence, Uuid};
@@ -9,19 +8,19 @@ use crate::vote::Agreed;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The identity of this node in this life.
+/// The identity and the persisted state with which the daemon starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     pub uuid: Uuid,
     pub generation: Generation,
-    /// Drawn anew at each start: from it comes the first number of this life, so that no recorded answer names one that it
-    /// has said. Zero in recordings of earlier versions.
+    /// A random number drawn at each start. It determines the first sequence number, so that replayed acknowledgements
+    /// do not match. Zero in recordings of older versions.
     #[serde(default)]
     pub chance: u32,
-    /// How far each peer was heard before: its life, and a number of that life. Frames from before that are
-    /// recordings, and refused. Names that are not in ha.cf are passed over.
+    /// The last generation and sequence number received from each peer. Older frames are rejected as replays. Names
+    /// that are not in ha.cf are ignored.
     pub known: Vec<(NodeName, Generation, Sequence)>,
-    /// Groups that each peer could not stop by what it said last: something of them may run there still.
+    /// The groups that each peer last reported as failed to stop. They may still be running there.
     #[serde(default)]
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
     #[serde(default)]
@@ -35,33 +34,33 @@ pub(crate) struct OwnLife {
     pub(crate) identity: Identity,
     pub(crate) started: Moment,
     pub(crate) state: NodeState,
-    /// It is later than the one that was read from disk; every new hands is told, as the one before may have died before it
-    /// wrote that down.
+    /// The generation was raised after the start. Each new hands process is asked to persist it, as the previous one
+    /// may have died first.
     pub(crate) outlived: bool,
     pub(crate) course: Course,
-    /// When it was asked to leave.
+    /// The time at which the shutdown was requested.
     #[serde(default)]
     pub(crate) leaves_since: Moment,
     pub(crate) hands: Hands,
 }
 
-/// How it goes on.
+/// The lifecycle stage of the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Course {
     Staying,
-    /// Everything is released first.
+    /// The daemon is releasing its groups before it shuts down.
     Leaving,
-    /// The goodbye is said; the process ends then.
+    /// The shutdown notice was sent. The process exits at `until`.
     Farewell {
         until: Moment,
     },
     Ended,
 }
 
-/// The process that does the work.
+/// The state of the hands process, which executes the jobs.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Hands {
-    /// It is there. Otherwise nothing can be started or stopped.
+    /// Whether the process is running. Without it, no resource can be started or stopped.
     pub(crate) up: bool,
     pub(crate) next_job: u64,
 }

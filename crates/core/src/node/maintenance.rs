@@ -1,6 +1,6 @@
-//! Maintenance: until its end nothing of these groups is restarted, moved, taken or given back, on any node (decisions/0030).
-//! Here is the one record that the cluster has of it.
-//! Not here: what begins and ends with it (maintenance/course.rs), switching it on and off (maintenance/asking.rs); rules ask
+//! Maintenance pauses restarts, failover and failback of groups on all nodes (decision 30).
+//!
+//! This module holds the state. Rules query it through
 //! [`Cluster::is_maintained`](crate::cluster::Cluster::is_maintained).
 
 pub(crate) mod asking;
@@ -12,30 +12,33 @@ use crate::time::{Moment, ms32};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Nothing is left alone for longer, whatever anybody says.
+/// The longest maintenance, whatever an operator or a peer requests.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
-/// People hear of its end this long before.
+/// Operators are notified this long before maintenance ends.
 const SOON: Duration = Duration::from_secs(600);
-/// Clocks drift. Of two ends that differ by more than this the earlier one counts; less is the way of a beat.
+/// If two nodes' end times differ by more than this, their clocks have drifted and the earlier one applies. A smaller
+/// difference is network delay.
 const DRIFT: Duration = Duration::from_secs(1);
-/// No honest node ever counts so far, and nobody could say a higher number than the last one.
+/// The highest valid record number. Normal use never reaches it; without a cap, a forged record could never be
+/// superseded.
 const NUMBER_MAX: u64 = 1 << 40;
 
-/// What is known of it.
+/// This node's view of the cluster-wide maintenance.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Maintenance {
-    /// Of two records the one with the higher number is in force.
+    /// The number of the record. A record with a higher number replaces it.
     number: u64,
-    /// Since when it is in force here.
+    /// The time at which this node applied the record.
     since: Moment,
     until: Moment,
-    /// Until then a node that missed this record may follow an earlier one. So it is repeated, and no earlier one is believed.
+    /// Until this time, a node that missed this record may follow an earlier one. So it is repeated in heartbeats, and
+    /// earlier records are ignored.
     echo: Moment,
-    /// None named: all.
+    /// The groups under maintenance. Empty means all groups.
     groups: Vec<GroupId>,
     why: String,
     stage: Stage,
-    /// Every other node has said that it is over.
+    /// Every peer has confirmed that the maintenance is over.
     #[serde(default)]
     known: bool,
 }
@@ -45,17 +48,17 @@ enum Stage {
     #[default]
     Over,
     On,
-    /// People were told that it ends soon, or it was short from the beginning.
+    /// The reminder of the end was sent, or the maintenance was too short to need one.
     EndsSoon,
 }
 
-/// Which node tells people of a new record.
+/// The node that sends the notification about a new maintenance record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Teller {
-    /// This node, as it was asked for it here.
+    /// This node, which received the command.
     Here,
     Another,
-    /// This node, when everybody has confirmed it.
+    /// This node, once all peers have confirmed the record.
     Later,
 }
 
@@ -68,7 +71,7 @@ impl Maintenance {
         self.is_on() && (self.groups.is_empty() || self.groups.contains(&group))
     }
 
-    /// As others are told it.
+    /// Returns the record to send to peers, with times relative to `now`.
     fn pause(&self, now: Moment) -> Pause {
         let left = |until: Moment| ms32(until.since(now));
         let left_ms = if self.is_on() { left(self.until) } else { 0 };

@@ -1,5 +1,4 @@
-//! The media and interfaces of this node: which are open and have carrier.
-//! Not here: what links bring, and what follows when a cable comes or goes (node/cables.rs).
+//! The state of this node's links and interfaces.
 
 use crate::names::{LinkName, NodeName};
 use crate::outside::Power;
@@ -10,36 +9,37 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// This many different unknown names are told of; a flood of names must not fill the log or the memory.
+/// Maximum number of unknown senders to report, so that a flood of names cannot fill the log or the memory.
 const STRANGERS_MAX: usize = 16;
 
-/// No more are compared: a serial line carries them in each beat.
+/// Maximum number of neighbours per heartbeat, which must fit on a serial link.
 const SEEN_MAX: usize = 8;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Media {
     pub(crate) links: Table<LinkName, Medium>,
-    /// Interfaces of media and of service addresses whose carrier is known; the others are believed to have one.
+    /// The carrier state of the interfaces of links and service addresses. An unlisted interface is assumed to have
+    /// carrier.
     pub(crate) carriers: Table<String, bool>,
-    /// Since when at least one medium has been open, with carrier.
+    /// The time since which at least one link has been open and had carrier.
     pub(crate) connected_since: Option<Moment>,
-    /// When a medium was opened last, or got its carrier back, or the signal of the other machine.
+    /// The last time that a link opened, or regained its carrier or the peer's power signal.
     pub(crate) reconnected: Moment,
-    /// When a carrier last came back while no medium worked.
+    /// The last time that a carrier came back while no link worked.
     #[serde(default)]
     pub(crate) isolated_until: Option<Moment>,
-    /// Since when this node waits for peers that the medium may bring back.
+    /// The start of the grace period in which a restored link may bring heartbeats.
     #[serde(default)]
     pub(crate) awaited_since: Moment,
-    /// Machines outside the cluster, while it matters whom they answer.
+    /// The neighbours that are being probed, with their results.
     #[serde(default)]
     pub(crate) outside: Outside,
     #[serde(default)]
     pub(super) connectivity: Connectivity,
-    /// Interfaces on which the network answers ARP from a cache, so that an answer does not show that a machine lives.
+    /// Interfaces on which the network answers ARP from a cache, so that a reply does not prove that a host is up.
     #[serde(default)]
     pub(crate) arp_cached: BTreeSet<String>,
-    /// Senders that are no nodes, or that use our name; told once each.
+    /// Senders that are not in the configuration, or that use our name. Each is reported once.
     strangers: BTreeSet<NodeName>,
 }
 
@@ -47,18 +47,18 @@ pub(crate) struct Media {
 pub(crate) struct Medium {
     pub(crate) open: bool,
     pub(crate) detail: String,
-    /// What a serial cable says of the other machine; nothing where it was not told.
+    /// The peer's power state as signalled by a serial cable, if it was reported.
     #[serde(default)]
     pub(crate) power: Option<Power>,
-    /// That signal was seen to fall. A port without such a line shows it up for ever.
+    /// The power signal has dropped at least once, so it works. A port without that line always shows it as up.
     #[serde(default)]
     pub(crate) proven: bool,
-    /// How often its cable has gone dead without a longer contact in between.
+    /// The number of signal losses since the cable was last stable.
     #[serde(default)]
     pub(crate) losses: u8,
 }
 
-/// Machines outside the cluster, on the interfaces that hands was told to look at.
+/// The interfaces on which the hands process probes neighbours, and the results for each.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Outside {
     pub(super) looks: Vec<String>,
@@ -81,7 +81,7 @@ pub(super) enum Connectivity {
 }
 
 impl Outside {
-    /// Hands is another one, and has to be told anew; or this node did not run, and what it saw is old.
+    /// Discards the probes and their results, after a restart of the hands process or a stall.
     pub(crate) fn forget(&mut self) {
         *self = Outside::default();
     }
@@ -113,24 +113,24 @@ impl Media {
         }
     }
 
-    /// Is that interface known to have no carrier? Few ever are.
+    /// Returns whether the interface is known to have no carrier.
     pub(crate) fn is_uncabled(&self, interface: &str) -> bool {
         self.carriers.iter().any(|(known, carrier)| !carrier && known == interface)
     }
 
-    /// Can anything be said on that medium now?
+    /// Returns whether the link is open and has carrier.
     pub(crate) fn works(&self, link: &LinkName) -> bool {
         self.links.get(link).is_some_and(|medium| medium.open) && !self.is_uncabled(&link.0)
     }
 
-    /// Notes for how long anything could be heard at all.
+    /// Updates the time since which at least one link has worked.
     pub(crate) fn watch(&mut self, now: Moment) {
         let connected = self.links.keys().any(|link| self.works(link));
-        self.connected_since = self.connected_since.or(Some(now)).filter(|_| connected);
+        self.connected_since = if connected { self.connected_since.or(Some(now)) } else { None };
     }
 
-    /// A medium works again. One that flaps gives the others their moment to be heard once a deadtime: anew each time, it would
-    /// keep this node from ever taking over.
+    /// Records that a link works again. The grace period for peers restarts at most once per deadtime, or a flapping
+    /// link would prevent failover for ever.
     pub(crate) fn reconnect(&mut self, now: Moment, deadtime: Duration) {
         self.reconnected = now;
         if now.since(self.awaited_since) >= deadtime {
@@ -138,7 +138,7 @@ impl Media {
         }
     }
 
-    /// Is it worth telling of that stranger?
+    /// Records an unknown sender, and returns whether to report it.
     pub(crate) fn is_new(&mut self, stranger: &NodeName) -> bool {
         self.strangers.len() < STRANGERS_MAX && self.strangers.insert(stranger.clone())
     }

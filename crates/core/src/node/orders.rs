@@ -1,5 +1,4 @@
-//! Commands of operators: what they set in motion, or why that cannot be.
-//! Not here: the answer when the work is done (progress.rs), the control socket.
+//! Accepts or refuses operator commands. See progress.rs for the response when a move completes.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -17,7 +16,7 @@ use crate::output::{Event, Output};
 use crate::peer::{Peer, Presence};
 use crate::time::Moment;
 
-/// More questions at once than any operator has; beyond that the oldest would wait for ever.
+/// Maximum number of move requests in progress. Further ones are refused.
 const PENDING_MAX: usize = 64;
 
 impl Cluster {
@@ -59,7 +58,7 @@ impl Cluster {
     fn take_over_now(&mut self, id: AskId, leave: Leave) -> Option<Answer> {
         self.give_leave(Some(leave));
         let answer = self.take_over(id, Which::All);
-        // A refused command has no effect later.
+        // Mark peers as powered off only if the command was accepted, so that a refused command has no later effect.
         if answer.is_none() {
             self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == Presence::NeverHeard);
         }
@@ -75,12 +74,12 @@ impl Cluster {
     fn take_over(&mut self, id: AskId, which: Which) -> Option<Answer> {
         matching(self, which, |_, _| true).into_iter().for_each(|index| self.stays_by_hand(index));
         let mut absent = matching(self, which, |c, i| !c.groups[i].here().runs());
-        // What could not be stopped here comes by no command: it is the answer only where nothing else is meant.
+        // Skip groups that failed to stop here, unless no other group is selected: then the response reports them.
         let stuck = |i: &usize| self.groups[*i].here() == ClaimState::Blocked;
         if !absent.iter().all(stuck) {
             absent.retain(|i| !stuck(i));
         }
-        // What is still being stopped here, or could not be, no Heartbeat can give.
+        // A legacy peer cannot hand over a group that is still stopping or blocked on this node.
         let elsewhere = absent.iter().any(|i| !self.groups[*i].here().is_held());
         match self.old_peer() {
             Some(_) if elsewhere => take_old(self, id, which, &absent),
@@ -88,7 +87,8 @@ impl Cluster {
         }
     }
 
-    /// A person asks for the group where it is: it neither goes home by itself, nor to a node that reaches more by now.
+    /// Pins a group that an operator requests on the node where it already runs: cancels its failback, and accepts a
+    /// peer's lead in ping nodes.
     fn stays_by_hand(&mut self, index: usize) {
         let home_lives = placement::is_home_alive(&self.groups[index], self);
         if let Some(hold) = self.groups[index].hold_mut() {
@@ -97,10 +97,10 @@ impl Cluster {
         }
     }
 
-    /// What failed here before keeps no person from trying it.
+    /// Lifts the ban after a failure, because an operator requests the group on this node.
     fn is_tried_by_hand(&mut self, index: usize) {
         if self.groups[index].failures.failed.is_some() {
-            let step = self.groups[index].try_again("an operator asks for it here");
+            let step = self.groups[index].try_again("an operator requested a start on this node");
             self.carry_out(index, step);
         }
     }
@@ -114,7 +114,8 @@ pub(super) fn matching(cluster: &Cluster, which: Which, also: impl Fn(&Cluster, 
         Which::Foreign | Which::Failback => !mine(i),
     };
     let all: Vec<usize> = (0..cluster.groups.len()).filter(wanted).filter(|i| also(cluster, *i)).collect();
-    // One that follows a leader goes with that alone: it keeps no other from moving, and is the answer where nothing else is meant.
+    // Skip groups that follow a leader, so that they do not block the command. If no other group is selected, the
+    // response reports them.
     let free = |i: &usize| !cluster.groups[*i].settings.follows;
     if all.iter().any(free) { all.into_iter().filter(free).collect() } else { all }
 }
@@ -133,12 +134,12 @@ fn cleanup(cluster: &mut Cluster, key: Option<&str>) -> Answer {
         group.account.refusal = None;
         if group.here() == ClaimState::Blocked {
             cleaned += 1;
-            let step = group.retry_stop("cleanup: the stop is tried again", now);
+            let step = group.retry_stop("retrying the failed stop after a cleanup", now);
             cluster.carry_out(index, step);
         }
     }
     cluster.voice.speak_now();
-    Answer::Done { said: format!("{cleaned} failure(s) forgotten on {}", cluster.settings.me) }
+    Answer::Done { said: format!("{cleaned} failure(s) cleared on {}", cluster.settings.me) }
 }
 
 fn unknown_group(cluster: &Cluster, key: &str) -> Answer {
@@ -146,7 +147,7 @@ fn unknown_group(cluster: &Cluster, key: &str) -> Answer {
 }
 
 pub(super) fn no_group(cluster: &Cluster, key: &str) -> String {
-    let known: Vec<&str> = cluster.groups.iter().map(|g| g.settings.key.as_str()).collect();
+    let known: Vec<&str> = cluster.groups.iter().map(|g| g.settings.label()).collect();
     format!("no group is called {key:?}; the groups are {}", known.join(", "))
 }
 
@@ -154,10 +155,11 @@ fn order_move(cluster: &mut Cluster, id: AskId, key: &str, node: NodeName) -> Op
     let Some(index) = cluster.groups.iter().position(|g| g.settings.key == key) else {
         return Some(unknown_group(cluster, key));
     };
+    let label = cluster.groups[index].settings.label().to_owned();
     if node == cluster.settings.me {
         cluster.stays_by_hand(index);
         if cluster.groups[index].here() == ClaimState::Running {
-            return Some(Answer::Done { said: format!("{key} runs on {node} already") });
+            return Some(Answer::Done { said: format!("{label} runs on {node} already") });
         }
         if cluster.old_peer().is_some() {
             return alone_in_its_half(cluster, index, |c, which| take_old(c, id, which, &[index]));
@@ -173,22 +175,23 @@ fn order_move(cluster: &mut Cluster, id: AskId, key: &str, node: NodeName) -> Op
     let id = cluster.groups[index].settings.id;
     let runs = |peer: &Peer| peer.claim(id).is_some_and(|claim| claim.state == ClaimState::Running);
     if cluster.peers.get(&node).is_some_and(runs) {
-        return Some(Answer::Done { said: format!("{key} runs on {node} already") });
+        return Some(Answer::Done { said: format!("{label} runs on {node} already") });
     }
     let me = &cluster.settings.me;
     Some(Answer::Refused {
-        why: format!("{me} does not hold {key}; give this command on the node that does, or on {node}"),
+        why: format!("{label} does not run on {me}; run this command on its active node, or on {node}"),
     })
 }
 
 fn order_away(cluster: &mut Cluster, id: AskId, groups: &[usize], to: Option<NodeName>) -> Option<Answer> {
     if groups.is_empty() {
-        return Some(Answer::Done { said: format!("{} holds none of these groups", cluster.settings.me) });
+        return Some(Answer::Done { said: format!("none of these groups runs on {}", cluster.settings.me) });
     }
     let mut targets = Vec::new();
     for index in groups {
         let group = &cluster.groups[*index];
-        // One that has not yet shown that it hears us gets a moment to do so. One that is known not to would never take over.
+        // Accept a peer that has not acknowledged our heartbeats yet, but not one that is known to miss them: it would
+        // never take over.
         let fit = |n: &&NodeName| {
             let peer = cluster.peers.get(*n).filter(|p| p.is_fit(group.settings.id));
             let peer = peer.filter(|p| cluster.known_to_hear_us(p) != Some(false));
@@ -207,7 +210,8 @@ fn order_away(cluster: &mut Cluster, id: AskId, groups: &[usize], to: Option<Nod
     }
     for (index, target) in targets {
         let group = &mut cluster.groups[index];
-        // One that is being stopped already needs no order; it would stand, and move the group when it comes back.
+        // A group that is already stopping needs no order. The order would linger, and move the group when it comes
+        // back.
         if group.here().runs() {
             group.order = Some(Order::To(target));
         }
@@ -217,7 +221,7 @@ fn order_away(cluster: &mut Cluster, id: AskId, groups: &[usize], to: Option<Nod
 
 fn order_here(cluster: &mut Cluster, id: AskId, groups: &[usize]) -> Option<Answer> {
     if groups.is_empty() {
-        return Some(Answer::Done { said: format!("{} holds all of these groups already", cluster.settings.me) });
+        return Some(Answer::Done { said: format!("all of these groups already run on {}", cluster.settings.me) });
     }
     if let Some(refused) = refuse_unfit(cluster, groups) {
         return Some(refused);
@@ -232,7 +236,7 @@ fn order_here(cluster: &mut Cluster, id: AskId, groups: &[usize]) -> Option<Answ
 fn give_old(cluster: &mut Cluster, id: AskId, which: Which, groups: &[usize]) -> Option<Answer> {
     match heartbeat::give(cluster, which) {
         Ok(()) => wait_for(cluster, id, Wanted::Away, groups),
-        Err(why) => Some(Answer::Refused { why }),
+        Err(error) => Some(Answer::Refused { why: error.to_string() }),
     }
 }
 
@@ -243,11 +247,12 @@ fn take_old(cluster: &mut Cluster, id: AskId, which: Which, groups: &[usize]) ->
     groups.iter().for_each(|index| cluster.is_tried_by_hand(*index));
     match heartbeat::take(cluster, which) {
         Ok(()) => wait_for(cluster, id, Wanted::Here, groups),
-        Err(why) => Some(Answer::Refused { why }),
+        Err(error) => Some(Answer::Refused { why: error.to_string() }),
     }
 }
 
-/// Heartbeat moves halves, never single groups; where a half is one group the two are the same.
+/// Runs `go` if the group is the only local or the only foreign group. The legacy protocol moves these sets only as a
+/// whole.
 fn alone_in_its_half(
     cluster: &mut Cluster,
     index: usize,
@@ -258,15 +263,16 @@ fn alone_in_its_half(
     let (which, word) = if ours { (Which::Local, "local") } else { (Which::Foreign, "foreign") };
     if count > 1 {
         let why = format!(
-            "beside a Heartbeat groups move by halves, and this half holds {count} of them: \
-             use standby or takeover with the word {word}"
+            "a legacy Heartbeat peer can only move all {count} {word} groups together: run `systole standby \
+             {word}` or `systole takeover {word}`"
         );
         return Some(Answer::Refused { why });
     }
     go(cluster, which)
 }
 
-/// What no person can overrule: he would send it where it cannot start, or where nobody finds it.
+/// Returns a refusal if a group cannot start on this node, or clients could not reach it. No operator can override
+/// this.
 fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<Answer> {
     let (me, of) = (&cluster.settings.me, |index: &usize| &cluster.groups[*index]);
     groups.iter().find_map(|index| {
@@ -279,13 +285,15 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<Answer> {
                 awaits.or_else(|| lost().then(|| unable::nobody_answers(me)))?
             }
         };
-        Some(Answer::Refused { why: format!("{} cannot run on {me}: {why}", of(index).settings.key) })
+        Some(Answer::Refused { why: format!("{} cannot run on {me}: {why}", of(index).settings.label()) })
     })
 }
 
 fn wait_for(cluster: &mut Cluster, id: AskId, wanted: Wanted, groups: &[usize]) -> Option<Answer> {
     if cluster.asks.pending.len() >= PENDING_MAX {
-        return Some(Answer::Refused { why: format!("{PENDING_MAX} commands are waiting already") });
+        return Some(Answer::Refused {
+            why: format!("{PENDING_MAX} commands are already in progress; try again later"),
+        });
     }
     let groups = groups.iter().map(|i| (*i, cluster.groups[*i].epochs.known)).collect();
     cluster.asks.pending.push(Pending {

@@ -1,6 +1,7 @@
-//! Finds the node that clients still reach, when the two miss each other on one network but have another link. Each probes
-//! the neighbours there, above all the router, and both compare. So a dead router or a sleeping client starts nothing.
-//! Not here: asking them (systole, hands), what a difference moves (group/reaching.rs).
+//! Finds the node that clients can still reach when heartbeats fail on a service network but pass on another link.
+//!
+//! Both nodes probe the neighbours on that network, above all the router, and compare their results. So a dead router
+//! or a sleeping client causes no move.
 
 use crate::beat::{Outlook, Seen};
 use crate::cluster::Cluster;
@@ -13,7 +14,7 @@ use crate::question::{Outsider, Question};
 use crate::status::Apart;
 
 impl Cluster {
-    /// Has the neighbours asked on each network on which either of the two misses the other, as long as that lasts.
+    /// Starts or stops the neighbour probes on each network where either node misses the other's heartbeats.
     pub(crate) fn look_outside(&mut self) {
         let looks = if self.is_checking_connectivity() {
             self.service_links().map(|link| link.0.as_ref().to_owned()).collect()
@@ -23,13 +24,14 @@ impl Cluster {
         if looks != self.media.outside.looks {
             self.media.outside.hosts.retain(|interface| looks.contains(interface));
             self.media.outside.looks.clone_from(&looks);
-            // The other node has to look too, or may stop.
+            // Let the peer know immediately that it should start or stop probing too.
             self.voice.speak_now();
             self.outbox.push(Output::Question(Question::LookOutside { interfaces: looks }));
         }
     }
 
-    /// Ping nodes are a better answer to the same question, and a Heartbeat knows neither.
+    /// Returns the interfaces on which to probe neighbours. There are none if ping nodes do that job, or with a legacy
+    /// peer.
     fn doubtful_networks(&self) -> Vec<String> {
         let alone = self.settings.outside && self.settings.pings.is_empty() && self.life.hands.up;
         let peer = self.partner().filter(|peer| alone && peer.life.beat.is_some());
@@ -47,12 +49,13 @@ impl Cluster {
         })
     }
 
-    /// Is that peer heard, but not on this network?
+    /// Returns whether the peer's heartbeats are missing on `link` but arrive on another one.
     fn misses_on(&self, peer: &Peer, link: &LinkName) -> bool {
         let late = self.settings.timing.suspicion();
         let silent = |silence: &crate::peer::Silence| self.clock.due(silence.reaches(late));
-        let sight = peer.links.sights.get(link).filter(|_| self.media.works(link));
-        sight.is_some_and(|sight| silent(&sight.silence)) && !silent(&peer.heard.silence)
+        self.media.works(link)
+            && peer.links.sights.get(link).is_some_and(|sight| silent(&sight.silence))
+            && !silent(&peer.heard.silence)
     }
 
     pub(crate) fn seen_outside(&mut self, interface: String, hosts: Vec<Outsider>) {
@@ -61,44 +64,53 @@ impl Cluster {
         }
         let answers = |hosts: &[Outsider]| hosts.iter().map(|host| (host.id, host.answers)).collect::<Vec<_>>();
         let before = self.media.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
-        // The other node compares, and moves or takes what it has by that.
+        // Send changed results immediately: the peer's placement depends on them.
         if answers(&before) != answers(&hosts) {
             self.voice.speak_now();
         }
     }
 
-    /// What this node's beat says of it.
+    /// Returns the results of the neighbour probes for our heartbeat.
     pub(crate) fn outlook(&self) -> Option<Outlook> {
-        let peer =
-            self.partner().filter(|_| !self.media.outside.looks.is_empty() && !self.is_checking_connectivity())?;
+        if self.media.outside.looks.is_empty() || self.is_checking_connectivity() {
+            return None;
+        }
+        let peer = self.partner()?;
         let misses = self.settings.links.iter().any(|link| self.misses_on(peer, link));
         let seen = self.media.outside.seen().map(|host| Seen { id: host.id, answers: host.answers });
         Some(Outlook { misses, seen: seen.collect() })
     }
 
-    /// Where the two miss each other, and who is answered there.
+    /// Returns the network on which heartbeats fail, and which node reaches neighbours there, for `status`.
     pub(crate) fn apart_from(&self, peer: &Peer) -> Option<Apart> {
+        if self.is_checking_connectivity() {
+            return None;
+        }
         let missed = |link: &&LinkName| self.media.outside.looks.iter().any(|interface| **interface == *link.0);
-        let link = self.settings.links.iter().find(missed).filter(|_| !self.is_checking_connectivity())?.clone();
+        let link = self.settings.links.iter().find(missed)?.clone();
         let group = self.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
         let answered = self.seen_by(peer, group).map(|outreach| (outreach.ours > 0, outreach.theirs > 0));
         Some(Apart { link, answered })
     }
 
-    /// Is this node answered on the network of a group, and that one not? Nobody would find the group there.
+    /// Returns whether this node reaches neighbours on the group's network and the peer does not.
     pub(crate) fn is_cut_off(&self, peer: &Peer, group: &Group) -> bool {
         self.seen_by(peer, group).is_some_and(|outreach| outreach.ours > outreach.theirs)
     }
 
-    /// The same of this node, where that one is answered.
+    /// Returns whether the peer reaches neighbours on the group's network and this node does not.
     pub(crate) fn hides_from_all(&self, peer: &Peer, group: &Group) -> bool {
         self.seen_by(peer, group).is_some_and(|outreach| outreach.theirs > outreach.ours)
     }
 
-    /// Does anybody on the networks of a group answer this node, and that one? Nothing where nobody is known to both. A router
-    /// counts alone, as neighbours come and go, unless it answers neither.
+    /// Compares both nodes' probe results on the group's networks. Returns `None` if they have no host in common.
+    ///
+    /// Other neighbours come and go, so they count only if no router answers either node.
     pub(crate) fn seen_by(&self, peer: &Peer, group: &Group) -> Option<Outreach> {
-        let theirs = &peer.life.beat.as_ref().filter(|_| peer.is_alive())?.outlook.as_ref()?.seen;
+        if !peer.is_alive() {
+            return None;
+        }
+        let theirs = &peer.life.beat.as_ref()?.outlook.as_ref()?.seen;
         let on_its_networks =
             |(interface, _): &(&String, &Vec<Outsider>)| group.settings.interfaces.contains(interface);
         let ours = self.media.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);

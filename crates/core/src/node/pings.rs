@@ -1,5 +1,4 @@
-//! Hosts outside the cluster that answer pings: how many of them this node reaches.
-//! Not here: sending and hearing them (heart), what a difference between two nodes moves (group/reaching.rs).
+//! Tracks which ping nodes this node reaches.
 
 use crate::clock::Clock;
 use crate::names::NodeName;
@@ -14,11 +13,11 @@ use std::time::Duration;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Pings {
     hosts: Table<NodeName, Ping>,
-    /// One of them died; the other side's ipfail has not been told how many we reach.
+    /// A ping node has died, and the new count has not yet been sent to a legacy peer's ipfail.
     pub(crate) changed: bool,
 }
 
-/// One of them, as seen from here.
+/// The state of one ping node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Ping {
     last: Option<Moment>,
@@ -28,7 +27,7 @@ struct Ping {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Sight {
-    /// We have just begun.
+    /// The ping node has neither answered nor timed out since the daemon started.
     Waiting,
     Alive,
     /// No answer for `deadping`.
@@ -41,7 +40,7 @@ impl Pings {
         Pings { hosts: hosts.iter().map(|name| (name.clone(), waiting)).collect(), changed: false }
     }
 
-    /// It has answered; true when it did not before.
+    /// Records a ping reply. Returns true if the host was not alive before.
     pub(crate) fn answered(&mut self, host: &NodeName, now: Moment) -> bool {
         let Some(ping) = self.hosts.get_mut(host) else { return false };
         let before =
@@ -49,7 +48,7 @@ impl Pings {
         before.sight != Sight::Alive
     }
 
-    /// Those that have not answered for `limit`; they are dead afterwards.
+    /// Marks the hosts that have not answered for `limit` as dead, and returns them.
     pub(crate) fn drop_silent(&mut self, limit: Duration, clock: &Clock) -> Vec<NodeName> {
         let mut dead = Vec::new();
         for (host, ping) in self.hosts.iter_mut().filter(|(_, ping)| ping.sight != Sight::Dead) {
@@ -62,12 +61,12 @@ impl Pings {
         dead
     }
 
-    /// A stall of ours is excused as for peers: what was not heard then proves nothing.
+    /// Discounts a stall of this node, during which no reply could be received.
     pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
         self.hosts.values_mut().for_each(|ping| ping.silence.excuse(now, stall, long));
     }
 
-    /// How many answer now.
+    /// Returns the number of ping nodes that are alive.
     pub(crate) fn reached(&self) -> usize {
         self.hosts.values().filter(|ping| ping.sight == Sight::Alive).count()
     }
@@ -76,12 +75,13 @@ impl Pings {
         self.reached() == self.hosts.len()
     }
 
-    /// Has one answered within that time?
+    /// Returns whether any ping node has answered within `span`.
     pub(crate) fn answered_within(&self, span: Duration, now: Moment) -> bool {
         self.hosts.values().any(|ping| ping.last.is_some_and(|at| now.since(at) <= span))
     }
 
-    /// How many answer, where it is known: every one of them has answered once or had the time to.
+    /// Returns the number of live ping nodes. `None` if there are no ping nodes, or until each has answered or timed
+    /// out.
     pub(crate) fn count(&self) -> Option<u16> {
         if self.hosts.is_empty() || self.hosts.values().any(|ping| ping.sight == Sight::Waiting) {
             return None;

@@ -1,5 +1,4 @@
-//! What operators asked for and is under way: the answer when it is done, cannot be done, or takes too long.
-//! Not here: setting it in motion (orders.rs).
+//! Tracks the moves that operators have requested, and responds when they succeed, fail or time out.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -23,7 +22,7 @@ enum Progress {
 }
 
 impl Cluster {
-    /// Answers what has been reached, has failed or takes too long; true when something was refused.
+    /// Responds to the requests that have succeeded, failed or timed out. Returns true if any did not succeed.
     pub(crate) fn settle_asks(&mut self) -> bool {
         let (mut index, mut refused) = (0, false);
         while index < self.asks.pending.len() {
@@ -34,8 +33,8 @@ impl Cluster {
                 Progress::Waiting => index += 1,
                 Progress::Reached => {
                     let ask = self.asks.pending.swap_remove(index);
-                    // One that was being started already when it was ordered here needed no order; it would stand, and
-                    // bring the group back from wherever it goes later.
+                    // A group that was already starting has not consumed its order. Clear it, or it would pull the
+                    // group back after a later move.
                     for (group, _) in ask.groups.iter().filter(|_| ask.wanted == Wanted::Here) {
                         let order = &mut self.groups[*group].order;
                         *order = order.take().filter(|order| *order != Order::Here);
@@ -73,13 +72,13 @@ fn progress(cluster: &Cluster, ask: &Pending) -> Progress {
     if reached {
         Progress::Reached
     } else if cluster.clock.due(ask.deadline.max(ask.worked_on + PATIENCE)) {
-        Progress::Failed(format!("it is still under way; see `{ShowStatus}`"))
+        Progress::Failed(format!("timed out waiting for the move to finish; see `{ShowStatus}`"))
     } else {
         Progress::Waiting
     }
 }
 
-/// Is it being started or stopped on some node?
+/// Returns whether any node is starting or stopping the group.
 fn is_worked_on(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let theirs = cluster.peers.values().filter_map(|peer| peer.claim(group.settings.id)).map(|claim| claim.state);
@@ -92,11 +91,11 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> Progress {
     let taken = |p: &Peer| p.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Running);
     match group.here() {
         ClaimState::Blocked => {
-            Progress::Failed(format!("{} could not be stopped: {}", group.settings.key, group.account.why))
+            Progress::Failed(format!("{} could not be stopped: {}", group.settings.label(), group.account.why))
         }
-        // Why we have it again is the reason why it is not there.
+        // The group has come back in a new epoch. The reason for that start explains why the move failed.
         ClaimState::Running if group.epochs.known > epoch => {
-            Progress::Failed(format!("{} runs here again: {}", group.settings.key, group.account.why))
+            Progress::Failed(format!("{} is back on this node: {}", group.settings.label(), group.account.why))
         }
         ClaimState::Starting | ClaimState::Running if group.epochs.known == epoch && lost_target(cluster, index) => {
             Progress::Failed(why_nobody(cluster, index))
@@ -104,14 +103,14 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> Progress {
         ClaimState::Idle if cluster.peers.values().any(taken) => Progress::Reached,
         ClaimState::Idle if heartbeat::has_it(cluster, index) => Progress::Reached,
         ClaimState::Running if heartbeat::stays(cluster, index) => {
-            Progress::Failed("the other node did not take it (see its log); nothing has changed".into())
+            Progress::Failed("the peer did not take over the group (see its log); nothing has changed".into())
         }
         _ => Progress::Waiting,
     }
 }
 
-/// Its target node could not take it any more, or nothing is on its way: another command for it has failed. (What is agreed with
-/// a Heartbeat has no such order.)
+/// Returns whether the target can no longer run the group, or another failed command has cleared the order. Moves to a
+/// legacy peer use no order.
 fn lost_target(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let target = group.ordered_to().and_then(|to| cluster.peers.get(to));
@@ -123,40 +122,45 @@ fn here(cluster: &Cluster, index: usize) -> Progress {
     let stuck = cluster.peers.values().find(|peer| peer.is_alive() && peer.is_blocked(group.settings.id));
     if let (ClaimState::Want, Some(peer)) = (group.here(), stuck) {
         let doubt = Doubt::Blocked { on: peer.name.clone(), alive: true };
-        return Progress::Failed(format!("{}: {doubt}", group.settings.key));
+        return Progress::Failed(format!("{}: {doubt}", group.settings.label()));
     }
     match (&group.failures.failed, group.here()) {
         (_, ClaimState::Running) => Progress::Reached,
         (_, ClaimState::Blocked) => {
-            Progress::Failed(format!("{} is blocked: {}", group.settings.key, group.account.why))
+            Progress::Failed(format!("{} is blocked by a failed stop: {}", group.settings.label(), group.account.why))
         }
-        (Some(failed), _) => Progress::Failed(format!("{} failed here: {}", group.settings.key, failed.why)),
+        (Some(failed), _) => {
+            Progress::Failed(format!("{} failed on this node: {}", group.settings.label(), failed.why))
+        }
         (_, ClaimState::Want) if cluster.is_kept_off_by_wire(index) => Progress::Failed(address_in_use(cluster, index)),
         (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => Progress::Failed(doubt.to_string()),
         (_, ClaimState::Want) if let Some(doubt) = lasting_doubt(cluster, index) => Progress::Failed(doubt.to_string()),
         _ if let Some(why) = cluster.why_outdated(index) => Progress::Failed(why),
         _ if let Some(blocker) = cluster.switchover_blocker(index) => Progress::Failed(replica_not_ready(blocker)),
         _ if cluster.old_peer().is_some() && !heartbeat::may_come(cluster, index) => {
-            Progress::Failed("the other node did not give it (see its log); nothing has changed".into())
+            Progress::Failed("the peer did not release the group (see its log); nothing has changed".into())
         }
         _ => Progress::Waiting,
     }
 }
 
-/// The refusal for an address that answers. A cache can fake that, but not a service that answers too.
+/// Builds the refusal for a service address that still answers. An ARP cache can cause that, unless the service
+/// responds too.
 fn address_in_use(cluster: &Cluster, index: usize) -> String {
-    let why = cluster.groups[index].account.refusal.as_deref().unwrap_or("another machine has its address");
+    let why = cluster.groups[index].account.refusal.as_deref().unwrap_or("another host has the service address");
     match cluster.wire(index) {
         Known::Said(Wire::Answered { serves: Some(true), .. }) => why.to_owned(),
         _ => format!(
-            "{why}. If that machine is off, a switch answers from its ARP cache: add `#@ probe off` to ha.cf, then `{Reload}`"
+            "{why}. If that host is powered off, a switch is answering from its ARP cache: add `#@ probe off` \
+             to ha.cf, then run `{Reload}`"
         ),
     }
 }
 
-/// The reason against the start that no wait ends: a missing write grant, fence or quorum, or a peer that cannot hear the request.
+/// Returns an obstacle that waiting will not clear: a missing write grant, fence or quorum, or a peer that does not
+/// receive our heartbeats.
 fn lasting_doubt(cluster: &Cluster, index: usize) -> Option<Doubt> {
-    // A deaf peer gets the time to give up its groups by itself, and to be outvoted.
+    // A peer that receives no heartbeats gets one deadtime to lose quorum and stop its groups by itself.
     let waited = asked_at(cluster, index).is_some_and(|at| cluster.clock.due(at + cluster.deadtime()));
     match safety::examine(cluster, index).err()? {
         doubt @ (Doubt::NoRight { .. } | Doubt::Unfenced { .. }) => Some(doubt).filter(|doubt| !doubt.is_passing()),
@@ -176,12 +180,12 @@ fn said(cluster: &Cluster, ask: &Pending) -> String {
             p.holds(group.settings.id) || heartbeat::has_it(cluster, i) && cluster.old_peer() == Some(&p.name)
         };
         let owner = cluster.peers.values().find(holds).map_or(&cluster.settings.me, |p| &p.name);
-        format!("{} runs on {owner}", group.settings.key)
+        format!("{} runs on {owner}", group.settings.label())
     };
     ask.groups.iter().map(|(i, _)| name(*i)).collect::<Vec<_>>().join("; ")
 }
 
-/// Nobody is left without an answer when the node ends.
+/// Refuses all pending requests, so that no client is left waiting when the daemon exits.
 pub(crate) fn finish_all(cluster: &mut Cluster, why: &str) {
     let handlers = cluster.groups.iter_mut().filter_map(|group| group.copy.as_mut()).flat_map(Replica::take_handlers);
     for id in cluster.asks.pending.drain(..).map(|ask| ask.id).chain(handlers) {
@@ -189,7 +193,7 @@ pub(crate) fn finish_all(cluster: &mut Cluster, why: &str) {
     }
 }
 
-/// When the oldest question came that is still open for that group.
+/// Returns the arrival time of the oldest pending request for the group.
 pub(crate) fn asked_at(cluster: &Cluster, index: usize) -> Option<Moment> {
     let about = |ask: &&Pending| ask.groups.iter().any(|(group, _)| *group == index);
     cluster.asks.pending.iter().filter(about).map(|ask| ask.deadline - PATIENCE).min()

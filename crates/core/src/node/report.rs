@@ -1,5 +1,4 @@
-//! The picture for `systole status`, taken at the moment of the question.
-//! Not here: its printing.
+//! Builds the snapshot of the cluster for `systole status`.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -62,7 +61,7 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
 }
 
 fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
-    let beat = peer.life.beat.as_ref().filter(|_| peer.is_alive());
+    let beat = if peer.is_alive() { peer.life.beat.as_ref() } else { None };
     let link = |name| {
         let sight = peer.links.sights.get(name)?;
         Some(LinkStatus {
@@ -113,7 +112,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
 fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
     let group = cluster.groups.get(index)?;
     let id = group.settings.id;
-    // A node that is still stopping, or looking what is left, keeps others from starting, but owns nothing.
+    // A node that is stopping or inspecting the group blocks other starts, but is not listed as active.
     let owns = |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Blocked);
     let by_word = |p: &Peer| cluster.old_peer() == Some(&p.name) && cluster.peer_has(index);
     let theirs = cluster.peers.values().filter(|p| p.claim(id).is_some_and(|c| owns(c.state)) || by_word(p));
@@ -128,7 +127,10 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         state == Some(ClaimState::Starting)
     };
     let unfit = |p: &Peer| {
-        let fitness = p.claim(id).filter(|_| !spared(p))?.fitness;
+        if spared(p) {
+            return None;
+        }
+        let fitness = p.claim(id)?.fitness;
         matches!(fitness, Fitness::Failed | Fitness::NoCarrier).then(|| (p.name.clone(), fitness))
     };
     Some(GroupStatus {
@@ -158,7 +160,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
     })
 }
 
-/// Where a group may be that no node who is heard says it has.
+/// Returns where a group may be running although no reachable node claims it.
 fn elsewhere(cluster: &Cluster, index: usize) -> Option<Elsewhere> {
     if let Known::Said(Wire::Answered { address, by, serves }) = cluster.wire(index) {
         return Some(Elsewhere::Answers { address: address.clone(), by: by.clone(), serves: *serves });

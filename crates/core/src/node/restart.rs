@@ -1,6 +1,7 @@
-//! A planned restart of the daemon: this node says that it is back within some time, ends when every living node has said
-//! that it waits, and leaves all that runs here to its next life; and what this node does when another one says so
-//! (decisions/0022). Not here: how the next life keeps it (group/leftovers.rs), the lifetimes of addresses (hands).
+//! A planned restart of the daemon, during which its services keep running (decision 22).
+//!
+//! The node announces when it will be back, and exits once every live peer has confirmed that it waits. This module
+//! implements both sides. See group/leftovers.rs for how the next daemon adopts the groups.
 
 use crate::beat::{ClaimState, Waits};
 use crate::cluster::Cluster;
@@ -18,41 +19,42 @@ use crate::time::{ms, ms32};
 use crate::timing::EXPIRED_WITHIN;
 use std::time::Duration;
 
-/// Nobody is waited for longer, whatever it says. A group has no owner for this long if its machine dies meanwhile.
+/// The longest wait for a restarting peer, whatever it announces. If its host dies meanwhile, the outage lasts this
+/// long.
 const LONGEST: Duration = Duration::from_secs(60);
-/// What is asked for where nothing is said.
+/// The default restart timeout.
 const USUAL: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(2);
-/// Every living node has to have confirmed it by then: a beat there and one back, said ten times a second.
+/// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
-/// For how many seconds the addresses stay, so that they are gone before anybody who waits `wait` takes them. Both clocks
-/// may be wrong by a hundredth.
+/// Returns an address lifetime, in seconds, that ends before a peer takes over after `wait`. Allows for 1 % drift of
+/// each clock.
 pub(crate) fn lifetime_s(wait: Duration) -> u32 {
     let sure = (wait / 100 * 98).saturating_sub(EXPIRED_WITHIN);
     u32::try_from(sure.as_secs().max(1)).unwrap_or(u32::MAX)
 }
 
-/// The next daemon comes within that time, and has to find the addresses. If no peer is heard, they stay at least this long. A peer
-/// that is alive after all gets answers to its probes; with `#@ probe off` a running group keeps this node from ending.
+/// The minimum address lifetime if no peer is reachable, so that the next daemon still finds the addresses.
+///
+/// ARP probes stop a partitioned peer from taking over. With `#@ probe off`, such a restart is refused instead.
 const NEXT_COMES_WITHIN_S: u32 = 5;
 
 fn seconds(span: Duration) -> String {
     format!("{} s", span.as_millis() as f64 / 1000.0)
 }
 
-/// The operator asks for it. No answer yet: it is under way.
+/// Requests a restart. Returns a refusal, or `None` while the peers' confirmation is pending.
 pub(crate) fn begin(cluster: &mut Cluster, id: AskId, within_ms: Option<u64>) -> Option<Answer> {
-    // A node that starts meanwhile has not heard the word, and waits for as long as for any that it has never heard.
+    // A node that boots during the restart misses the announcement, and waits only for initdead.
     let most = LONGEST.min(cluster.settings.timing.initdead());
     let within = within_ms.map_or(USUAL.min(most), Duration::from_millis);
     if within < SHORTEST || within > most {
-        let because =
-            if most < LONGEST { ", which is initdead: a node that starts meanwhile waits no longer" } else { "" };
-        let why = format!("a restart may take {} to {}{because}", seconds(SHORTEST), seconds(most));
+        let because = if most < LONGEST { " (limited by initdead)" } else { "" };
+        let why = format!("the restart timeout must be {} to {}{because}", seconds(SHORTEST), seconds(most));
         return Some(Answer::Refused { why });
     }
-    let before = cluster.asks.restart.is_some().then(|| "a restart of this node is under way already".to_owned());
+    let before = cluster.asks.restart.is_some().then(|| "a restart of this node is already in progress".to_owned());
     if let Some(why) = before.or_else(|| cluster.keeps_from_restart()) {
         return Some(Answer::Refused { why });
     }
@@ -63,42 +65,46 @@ pub(crate) fn begin(cluster: &mut Cluster, id: AskId, within_ms: Option<u64>) ->
 }
 
 impl Cluster {
-    /// Why this node cannot leave everything as it is now.
+    /// Returns why the daemon cannot exit and leave its services running.
     fn keeps_from_restart(&self) -> Option<String> {
         if self.life.is_leaving() {
             return Some("this node is shutting down".into());
         }
         if !self.life.hands.up {
-            return Some("the process that runs the resources is not there; try again in a moment".into());
+            return Some("the daemon is not ready to manage resources; try again in a moment".into());
         }
         let busy = |s: ClaimState| matches!(s, ClaimState::Starting | ClaimState::Stopping);
         if let Some(group) = self.groups.iter().find(|g| busy(g.here()) || g.job.is_some()) {
-            let key = &group.settings.key;
-            return Some(format!("something is under way with {key}; see `{ShowStatus}`, and try again"));
+            let label = group.settings.label();
+            return Some(format!("{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"));
         }
-        // Where no address ends by itself nothing would be left to end it here when this node does not come back.
+        // Without an expiring address, nothing would take the group out of service here if the daemon did not come
+        // back.
         let bare = |g: &crate::settings::GroupSettings| g.interfaces.is_empty() && g.probe == Probing::Off;
         if let Some(group) = self.groups.iter().find(|g| g.here().is_held() && bare(&g.settings)) {
-            let key = &group.settings.key;
+            let label = group.settings.label();
             return Some(format!(
-                "{key} has no address, so nothing would end it here if this node did not come back; \
-                 give it to another node first: {Standby}"
+                "{label} has no service address that expires, so it would run on two nodes if this daemon did \
+                 not come back; move it to another node first: {Standby}"
             ));
         }
         let unheard = self.peers.values().find(|p| !p.is_alive());
         let unasked = self.groups.iter().find(|g| g.here().is_held() && g.settings.probe == Probing::Off);
         if let (Some(peer), Some(group)) = (unheard, unasked) {
-            let (name, key) = (&peer.name, &group.settings.key);
+            let name = &peer.name;
+            let label = group.settings.label();
             return Some(format!(
-                "{name} is not heard, and by `#@ probe off` the next daemon could not ask whether it has {key}: it would stop it, \
-                 and wait for initdead. If that may be: {StopAndStart}"
+                "{name} is unreachable, and with `#@ probe off` the restarted daemon cannot check whether \
+                 {name} runs {label}: it would stop the group and wait for initdead. To accept that outage, \
+                 run: {StopAndStart}"
             ));
         }
         self.peers.values().filter(|p| p.is_alive()).find_map(|peer| {
             let name = &peer.name;
             if peer.life.dialect == Dialect::Heartbeat {
                 Some(format!(
-                    "{name} is a Heartbeat, which does not know how to wait; it would take over after deadtime"
+                    "{name} runs legacy Heartbeat, which cannot wait for a restart and would take over after \
+                     deadtime"
                 ))
             } else if peer.away.is_some() {
                 Some(format!("{name} is being restarted; wait until it is back"))
@@ -108,7 +114,7 @@ impl Cluster {
         })
     }
 
-    /// Ends when all have confirmed; takes the word back when somebody does not, or when something moves meanwhile.
+    /// Exits once all peers have confirmed the restart. Cancels it on a timeout, or if a group begins to move.
     pub(crate) fn settle_restart(&mut self) {
         let Some(Restart { id, within, asked, living, said }) = self.asks.restart.clone() else { return };
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
@@ -118,8 +124,9 @@ impl Cluster {
             let late = missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?;
             let (name, deadtime) = (&late.name, seconds(self.deadtime()));
             Some(format!(
-                "{name} did not say within {} that it waits: it runs an earlier version, is busy, or does not hear this \
-                 node, and would take over after deadtime ({deadtime}); nothing has changed",
+                "{name} did not confirm the restart within {} and would take over after deadtime ({deadtime}): \
+                 it runs an older version, is busy, or does not receive this node's heartbeats; nothing has \
+                 changed",
                 seconds(CONFIRMED_WITHIN)
             ))
         });
@@ -129,11 +136,11 @@ impl Cluster {
             return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
-            self.end_for_restart(id, within, said.map(|(_, at)| at).filter(|_| !alone));
+            self.end_for_restart(id, within, if alone { None } else { said.map(|(_, at)| at) });
         }
     }
 
-    /// Has that peer said that it waits for this node, since it was asked to, and for as long?
+    /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
     fn is_awaited_by(&self, peer: &Peer, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
         let (me, life) = (&self.settings.me, self.life.identity.generation);
         let heard = peer.is_alive() && said.is_some_and(|(number, _)| peer.life.has_heard(me, life, number));
@@ -141,24 +148,24 @@ impl Cluster {
         heard && peer.life.proof.given && peer.life.beat.as_ref().is_some_and(|b| b.waits.iter().any(waits))
     }
 
-    /// `said`: since when they wait; nothing where nobody is there to.
+    /// Exits for a restart. `said` is the time of the announcement, or `None` if no peer is reachable.
     fn end_for_restart(&mut self, id: AskId, within: Duration, said: Option<Moment>) {
         let deadtime = self.deadtime();
-        // An unheard peer may live all the same, and waits for its dead time.
+        // An unreachable peer may still be alive, and waits only for deadtime.
         let (since, wait) = said.map_or((self.voice.last_said, deadtime), |at| (at, within.max(deadtime)));
-        // With a third voice, one that was not asked may take over as soon as the lease is over.
+        // With a quorum, a peer that missed the announcement may take over as soon as our lease expires.
         let lease = self.lease_from().filter(|_| said.is_none());
         let since = lease.map_or(since, Option::unwrap_or_default);
         let lifetime_s = lifetime_s(wait).max(if said.is_none() && lease.is_none() { NEXT_COMES_WITHIN_S } else { 0 });
         let names: Vec<&str> = self.peers.values().filter(|p| p.is_alive()).map(|p| p.name.as_str()).collect();
         let who = match names.as_slice() {
-            [] => "no other node is alive to wait".to_owned(),
-            [one] => format!("{one} waits for {}", seconds(within)),
-            many => format!("{} wait for {}", many.join(" and "), seconds(within)),
+            [] => "no other node is reachable".to_owned(),
+            [one] => format!("{one} waits up to {} for it", seconds(within)),
+            many => format!("{} wait up to {} for it", many.join(" and "), seconds(within)),
         };
         let said = format!(
-            "systoled ends and all that it holds runs on; {who}, and the addresses stay for {lifetime_s} s: \
-             start it again before that"
+            "systoled is exiting and its services keep running; {who}, and the service addresses stay up for \
+             {lifetime_s} s"
         );
         self.asks.restart = None;
         self.outbox.push(Output::Answer { id, answer: Answer::Done { said } });
@@ -169,7 +176,7 @@ impl Cluster {
         self.life.course = Course::Ended;
     }
 
-    /// A beat of ours is said, and says so.
+    /// Records the first heartbeat that announces the restart.
     pub(crate) fn note_restart_said(&mut self, number: Sequence) {
         let now = self.clock.now;
         if let Some(restart) = &mut self.asks.restart {
@@ -181,7 +188,7 @@ impl Cluster {
         self.asks.restart.as_ref().map(|restart| ms32(restart.within))
     }
 
-    /// The peers that this node waits for, as its beats say.
+    /// Returns the restarting peers that this node waits for, to confirm that in its heartbeat.
     pub(crate) fn waits(&self) -> Vec<Waits> {
         let of = |peer: &Peer| {
             let away = peer.away.filter(|away| away.life == peer.life.generation)?;
@@ -190,14 +197,19 @@ impl Cluster {
         self.peers.values().filter_map(of).collect()
     }
 
-    /// A new beat of a peer: it is about to be restarted, or no longer, or it is back. Its next life has long-lived addresses
-    /// from the last one until it says what becomes of them, so the wait holds until then: it may die again at once.
+    /// Tracks from a peer's heartbeats whether it announces, cancels or completes a restart.
+    ///
+    /// The wait lasts until the new daemon has adopted or stopped its groups. Until then its addresses keep their long
+    /// lifetime, and it may die again.
     pub(crate) fn note_peer_restart(&mut self, from: &NodeName, number: Sequence) {
         let now = self.clock.now;
-        // Two that end at once would wait for nobody.
+        // A node that is about to exit cannot promise to wait for its peer.
         let busy = self.life.is_leaving() || self.asks.restart.is_some();
         let Some(peer) = self.peers.get_mut(from) else { return };
-        let Some(beat) = peer.life.beat.clone().filter(|_| peer.life.beat_number == number) else { return };
+        if peer.life.beat_number != number {
+            return;
+        }
+        let Some(beat) = peer.life.beat.clone() else { return };
         let said = beat.back_within_ms.filter(|_| peer.life.proof.given && !beat.leaving);
         let before = peer.away.take();
         peer.away = match said {
@@ -217,7 +229,7 @@ impl Cluster {
             _ => (false, false),
         };
         if is_news {
-            let within_ms = peer.away.filter(|_| !taken_back).map(|away| ms(away.within));
+            let within_ms = if taken_back { None } else { peer.away.map(|away| ms(away.within)) };
             self.tell(Event::PeerRestarting { node: from.clone(), within_ms });
         }
     }

@@ -1,5 +1,5 @@
-//! What this node says and when: beats on time, at once after a change, faster while somebody must answer.
-//! Not here: bytes and media.
+//! Builds and sends this node's messages. Heartbeats go out periodically, immediately after a change, and faster while
+//! a reply is awaited.
 
 use crate::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_COPIES, Beat, ClaimState, Hears};
 use crate::beat::{BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS};
@@ -14,19 +14,22 @@ use crate::time::{Moment, ms, ms32};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A goodbye is not answered, so it is said more than once: one lost frame would cost the peer its deadtime.
+/// The number of times that the shutdown notice is sent. It is not acknowledged, and losing it would delay the failover
+/// by deadtime.
 pub(crate) const GOODBYES: usize = 3;
-/// While a wish or a release is open, beats go out this often at least, because one lost frame would otherwise
-/// cost a keepalive; and for this long at most.
+/// The heartbeat interval while a request or release of a group awaits a reply, so that a lost frame does not cost a
+/// full keepalive. It applies for at most `HURRY_FOR`.
 pub(crate) const HURRY: Duration = Duration::from_millis(100);
 const HURRY_FOR: Duration = Duration::from_secs(5);
-/// A peer that only stood still is mostly back within that time; later such a beat comes less often.
+/// A stalled peer usually resumes within this time. After it, the extra heartbeats for that peer slow down.
 const SLEEPS_MOSTLY: Duration = Duration::from_secs(3600);
 const HURRY_LATER: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Says the beat when it is due or when something changed. After a stall nothing is said before everything that waited
-    /// is known, an address that has expired above all: its beat would speak of the time before.
+    /// Sends a heartbeat if one is due or the state has changed.
+    ///
+    /// After a stall, it waits until all queued inputs are processed. Otherwise it could claim an address that has
+    /// expired.
     pub(crate) fn speak(&mut self) {
         if self.clock.stalls.draining {
             self.clock.ring();
@@ -36,7 +39,7 @@ impl Cluster {
         }
     }
 
-    /// Does this input change what our beat says, so that the other nodes must hear it at once?
+    /// Returns whether the input changes the content of our heartbeat, so that one must be sent immediately.
     pub(crate) fn changes_beat(&self, input: &Input) -> bool {
         let known = |id: &GroupId| self.groups.iter().find(|group| group.settings.id == *id);
         match input {
@@ -68,11 +71,11 @@ impl Cluster {
     }
 
     pub(crate) fn say_goodbye(&mut self) {
-        // A Heartbeat asks for what it missed, and acts on each one that it gets.
+        // Send a legacy peer only one notice: it requests lost messages itself, and would act on every duplicate.
         let goodbyes = if self.old_peer().is_some() { 1 } else { GOODBYES };
         for again in 0..goodbyes {
             if again > 0 {
-                // Without the beat before it, which says that everything is released, a goodbye frees nothing.
+                // Repeat the heartbeat too: a shutdown notice counts only after a heartbeat that releases all groups.
                 self.say_status();
             }
             let sequence = self.voice.next_number();
@@ -89,7 +92,7 @@ impl Cluster {
     }
 
     pub(crate) fn beat(&self) -> Beat {
-        // A life that was refused as too old is named too: that is how its node learns to step past it.
+        // Also acknowledge peers whose messages were rejected as too old, so that they learn to raise their generation.
         let named = |p: &&Peer| p.is_alive() || p.refused.life.is_some() || p.refused.overtaken;
         let hears = |p: &Peer| {
             Some(Hears { node: p.name.clone(), generation: p.life.generation?, sequence: p.life.heard_up_to() })
@@ -130,7 +133,7 @@ impl Cluster {
         self.outbox.push(Output::Say(message));
     }
 
-    /// Says something with a number, for one node; the others count it only.
+    /// Sends a sequenced message to one node. Other nodes only record its sequence number.
     pub(crate) fn say_to(&mut self, to: &NodeName, body: Body) {
         let sequence = self.voice.next_number();
         let message = self.message(Some(to), Some(sequence), body);
@@ -138,7 +141,7 @@ impl Cluster {
         self.outbox.push(Output::Say(message));
     }
 
-    /// Says something without a number (the types that begin with `NS_`), for one node.
+    /// Sends a message without a sequence number (a type that begins with `NS_`) to one node.
     pub(crate) fn say_aside(&mut self, to: &NodeName, body: Body) {
         let message = self.message(Some(to), None, body);
         self.outbox.push(Output::Say(message));
@@ -156,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// Asks old peers for what is missing.
+    /// Requests the retransmission of missing messages from legacy peers.
     pub(crate) fn ask_again(&mut self) {
         let old = self.peers.values_mut().filter(|p| p.is_old());
         let due: Vec<_> = old.map(|p| (p.name.clone(), p.life.series.requests(&self.clock))).collect();
@@ -174,12 +177,12 @@ impl Cluster {
         }
     }
 
-    /// The pause between beats that somebody must answer.
+    /// Returns the heartbeat interval to use while a reply is awaited.
     pub(crate) fn hurried(&self) -> Duration {
         HURRY.min(self.keepalive())
     }
 
-    /// When to say it again although nothing changed, because somebody has to answer.
+    /// Returns when to send an extra heartbeat because a reply is awaited.
     fn hurry_at(&self) -> Option<Moment> {
         let open = self.groups.iter().any(|g| {
             let waiting = match g.here() {
@@ -199,8 +202,10 @@ impl Cluster {
         self.wakes_sleeper_at().into_iter().chain(self.next_hurried()).min()
     }
 
-    /// A machine that stood still wakes with what was taken from it meanwhile, and lets go at the first beat that it hears.
-    /// Until then there are two masters, so that beat must not be a keepalive away.
+    /// Returns when to send an extra heartbeat after a failover from a silent peer.
+    ///
+    /// If that peer was only stalled, it resumes with its groups running. The split brain lasts until it receives our
+    /// next heartbeat.
     fn wakes_sleeper_at(&self) -> Option<Moment> {
         let silent = |node: &NodeName| self.peers.get(node).is_some_and(|peer| !peer.is_alive());
         let taken = self.groups.iter().filter(|group| {

@@ -1,5 +1,4 @@
-//! This node did not run for a while: for how long, and until when that counts.
-//! Not here: what follows for peers and groups (node/waking.rs), noticing it (heart's loop does).
+//! Records stalls: periods in which this process did not run.
 
 use crate::clock::Clock;
 use crate::names::Sequence;
@@ -7,18 +6,20 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A stall is told of in beats for this long.
+/// A stall is reported in heartbeats for this long.
 const LATELY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Stalls {
     longest_lately: Option<(Moment, Duration)>,
-    /// How many there were in this life, and the longest.
+    /// The number of stalls since the daemon started.
     pub(crate) count: u64,
     pub(crate) longest: Duration,
-    /// End of the last one that was long enough to be held for dead in, and the number of our first message since.
+    /// The end of the last stall in which a peer may have declared us dead, and the sequence number of our first
+    /// message after it.
     pub(crate) woke: Option<(Moment, Sequence)>,
-    /// Until all that waited meanwhile is heard: what was said first may be overtaken by what follows.
+    /// True until the inputs queued during the stall are processed. Decisions wait, as a later message may supersede an
+    /// earlier one.
     pub(crate) draining: bool,
 }
 
@@ -31,12 +32,12 @@ impl Stalls {
         }
     }
 
-    /// The longest of the last minute.
+    /// Returns the longest stall of the last minute.
     pub(crate) fn lately(&self, now: Moment) -> Duration {
         self.longest_lately.filter(|(at, _)| now.since(*at) < LATELY).map_or(Duration::ZERO, |(_, stall)| stall)
     }
 
-    /// Did it end less than `span` ago?
+    /// Returns whether a long stall ended less than `span` ago.
     pub(crate) fn just_woken(&self, span: Duration, clock: &Clock) -> bool {
         self.woke.is_some_and(|(at, _)| !clock.due(at + span))
     }

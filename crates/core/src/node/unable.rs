@@ -1,5 +1,4 @@
-//! What keeps nodes from taking a group, in words for people.
-//! Not here: whether they may (group/placement.rs, group/safety.rs).
+//! Messages that explain why a node cannot run a group.
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
@@ -8,12 +7,12 @@ use crate::group::Group;
 use crate::names::NodeName;
 use crate::peer::Dialect;
 
-/// No other node can take the group.
+/// Builds the refusal for a move that no peer can accept.
 pub(super) fn why_nobody(cluster: &Cluster, index: usize) -> String {
-    format!("no other node can take {}: {}", cluster.groups[index].settings.key, why_not_there(cluster, index))
+    format!("no other node can take {}: {}", cluster.groups[index].settings.label(), why_not_there(cluster, index))
 }
 
-/// What keeps each other node from taking the group.
+/// Lists, for each peer, why it cannot take the group.
 pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
     let group = &cluster.groups[index];
     let others = group.settings.nodes.iter().filter(|n| **n != cluster.settings.me);
@@ -23,11 +22,13 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
             Some(peer) if peer.is_leaving() => format!("{name} is shutting down"),
             Some(peer) if peer.away.is_some() => format!("{name} is being restarted"),
             Some(peer) if peer.life.beat.is_none() && peer.life.dialect != Dialect::Heartbeat => {
-                format!("{name} has not yet said what it can do")
+                format!("{name} has not reported its state yet")
             }
             Some(peer) if cluster.is_cut_off(peer, group) => nobody_answers(name),
             Some(peer) => match peer.claim(group.settings.id) {
-                Some(claim) if claim.state == ClaimState::Blocked => format!("{name}: an old stop of it failed there"),
+                Some(claim) if claim.state == ClaimState::Blocked => {
+                    format!("{name}: the group failed to stop there earlier")
+                }
                 Some(claim)
                     if claim.fitness == Fitness::Unable
                         && let Some(blocker) = cluster.peer_blocker(index) =>
@@ -38,9 +39,9 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
                     format!("{name} does not receive the heartbeats of this node: check the firewall on {name}")
                 }
                 Some(claim) => format!("{name}: {}", unfit(group, claim.fitness)),
-                None => format!("{name} does not know this group"),
+                None => format!("{name} does not have this group in its configuration"),
             },
-            None => format!("{name} is not a node"),
+            None => format!("{name} is not a node of this cluster"),
         })
         .collect();
     reasons.join("; ")
@@ -51,17 +52,19 @@ pub(super) fn replica_not_ready(blocker: &str) -> String {
 }
 
 pub(super) fn nobody_answers(name: &NodeName) -> String {
-    format!("nobody on the network of its address answers {name}: look at its port and cable")
+    format!("{name} reaches no neighbour on the service network: check its switch port and cable")
 }
 
 pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
     let why = match fitness {
-        Fitness::Fit => "it can take the group, but was not asked",
-        Fitness::NoCarrier => "no carrier on the interface of its address",
-        Fitness::Failed => return format!("it failed there, and is tried again later; after mending it: {Cleanup}"),
-        Fitness::Unable if group.settings.follows => "it does not lead, and the group goes with its leader",
-        Fitness::Unable if group.copy.is_some() => "its copy has not caught up, or it cannot start anything now",
-        Fitness::Unable => "it cannot start anything now",
+        Fitness::Fit => "it can run the group, but was not selected",
+        Fitness::NoCarrier => "no carrier on the interface of the service address",
+        Fitness::Failed => {
+            return format!("the group failed there and will be retried later; fix it, then run: {Cleanup}");
+        }
+        Fitness::Unable if group.settings.follows => "it is not the leader that the group follows",
+        Fitness::Unable if group.copy.is_some() => "its replica is not in sync, or it is not ready to start resources",
+        Fitness::Unable => "it is not ready to start resources",
     };
     why.to_owned()
 }

@@ -1,5 +1,4 @@
-//! The numbers under which this node speaks, and when it may.
-//! Not here: what it says (node/speaking.rs).
+//! Assigns sequence numbers to outgoing messages, and schedules and rate-limits heartbeats.
 
 use crate::clock::Clock;
 use crate::message::Message;
@@ -11,33 +10,33 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Beats out of turn within a tenth of a second: more than any decision needs, and no more than a flood of changes or
-/// of forged frames may make us send.
+/// Maximum number of unscheduled heartbeats per 100 ms. It is more than any decision needs, and bounds the traffic that
+/// a flood of changes or forged frames can cause.
 const OUT_OF_TURN_MAX: u32 = 20;
 const OUT_OF_TURN_SPAN: Duration = Duration::from_millis(100);
-/// More than a silent node is asked until its dead time is over.
+/// The number of non-heartbeat sequence numbers to remember: more than the liveness requests sent within one deadtime.
 const OTHERS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Voice {
-    /// The number before the first one of this life.
+    /// The sequence number preceding the first one of this incarnation.
     pub(crate) before_first: Sequence,
-    /// The newest one said.
+    /// The newest sequence number sent.
     pub(crate) said: Sequence,
     pub(crate) newest_beat: Sequence,
-    /// What old peers may ask for again.
+    /// The messages that legacy peers may request again.
     pub(crate) history: History,
     next_beat: Moment,
-    /// Something changed that the others must know now.
+    /// The state has changed, so a heartbeat must be sent immediately.
     say_now: bool,
-    /// When the last beat was said.
+    /// The time of the last heartbeat sent.
     pub(crate) last_said: Moment,
-    /// Since when, and how many beats were said out of turn.
+    /// The start of the rate-limit window, and the number of unscheduled heartbeats sent in it.
     out_of_turn: (Moment, u32),
-    /// Two beats, the second one at least two keepalives after the first.
+    /// Two past heartbeats at least two keepalives apart. A healthy peer must have received the older one.
     #[serde(default)]
     marks: [(Moment, Sequence); 2],
-    /// The newest numbers under which something else than a beat was said.
+    /// The sequence numbers of the most recent messages that were not heartbeats.
     #[serde(default)]
     others: VecDeque<Sequence>,
 }
@@ -58,7 +57,7 @@ impl Voice {
         }
     }
 
-    /// A new life has numbers of its own; its beats go on.
+    /// Restarts the sequence numbers for a new generation. The heartbeat schedule is unchanged.
     pub(crate) fn begin_life(&mut self, before_first: Sequence) {
         (self.before_first, self.said, self.say_now) = (before_first, before_first, true);
         self.marks = Default::default();
@@ -66,7 +65,7 @@ impl Voice {
         self.history.clear();
     }
 
-    /// The next beat does not wait for its turn.
+    /// Requests an immediate heartbeat.
     pub(crate) fn speak_now(&mut self) {
         self.say_now = true;
     }
@@ -75,20 +74,21 @@ impl Voice {
         self.say_now
     }
 
-    /// The events that the other nodes must hear of at once.
+    /// Requests an immediate heartbeat if the peers must learn of this event.
     pub(crate) fn note(&mut self, event: &Event) {
         self.say_now |= matches!(
             event,
             Event::LocalState { .. }
                 | Event::ShutdownBegun
-                // After a cable is back, the peer must hear us before the neighbours do.
+                // When the carrier returns, our heartbeat must reach the peer before our traffic reaches the
+                // neighbours.
                 | Event::Carrier { .. }
                 | Event::MediumOpen { .. }
                 | Event::PeerDead { .. }
                 | Event::PeerRestarting { .. }
-                // Our beat names the life that we know, so the peer can step past it.
+                // Our heartbeat acknowledges the generation that we know, so that the peer can raise its own above it.
                 | Event::OldGeneration { .. }
-                // Until the loser hears us, two machines answer.
+                // The split brain lasts until the losing node receives our heartbeat.
                 | Event::BothHold { .. }
         );
     }
@@ -102,7 +102,7 @@ impl Voice {
         self.said
     }
 
-    /// The number of anything but a beat.
+    /// Allocates the sequence number for a message that is not a heartbeat.
     pub(crate) fn next_number(&mut self) -> Sequence {
         if self.others.len() >= OTHERS_MAX {
             self.others.pop_front();
@@ -112,12 +112,12 @@ impl Voice {
         number
     }
 
-    /// Was something else than a beat said under that number?
+    /// Returns whether `number` belongs to a recent message that was not a heartbeat.
     pub(crate) fn is_no_beat(&self, number: Sequence) -> bool {
         self.others.contains(&number)
     }
 
-    /// The number of a beat that is said now.
+    /// Allocates the sequence number for a heartbeat, and records it as sent.
     pub(crate) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
         (self.say_now, self.last_said) = (false, now);
         self.newest_beat = self.advance();
@@ -128,12 +128,12 @@ impl Voice {
         self.newest_beat
     }
 
-    /// Every peer that hears this node has this beat by now, or a later one.
+    /// Returns a heartbeat number old enough that every connected peer must have received it, or a later one.
     pub(crate) fn arrived(&self) -> Sequence {
         self.marks[0].1
     }
 
-    /// Keeps what was said, if somebody may ask for it again.
+    /// Buffers a sent message if a peer may request a retransmission. Otherwise clears the buffer.
     pub(crate) fn keep(&mut self, message: &Message, asked_again: bool) {
         if asked_again {
             self.history.keep(message);
@@ -142,10 +142,10 @@ impl Voice {
         }
     }
 
-    /// Is a beat to be said? `hurry_at`: when to say it again although nothing changed, because somebody has to answer.
+    /// Returns whether to send a heartbeat. `hurry_at` is the time of an extra one, if a reply is awaited.
     pub(crate) fn has_to_speak(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &Clock) -> bool {
         if clock.due(self.next_beat) {
-            // Keep the rhythm; beats that were missed are not made up for in a burst.
+            // Stay on the original schedule, and skip missed heartbeats instead of sending a burst.
             let behind = clock.now.since(self.next_beat).as_nanos() / keepalive.as_nanos().max(1);
             let steps = u32::try_from(behind).unwrap_or(u32::MAX).saturating_add(1);
             self.next_beat = self.next_beat + keepalive.saturating_mul(steps);
@@ -154,7 +154,7 @@ impl Voice {
         (self.say_now || hurry_at.is_some_and(|at| clock.due(at))) && self.has_a_turn(clock)
     }
 
-    /// Is there room for one more beat out of turn?
+    /// Returns whether the rate limit allows another unscheduled heartbeat, and counts it.
     fn has_a_turn(&mut self, clock: &Clock) -> bool {
         let (since, said) = self.out_of_turn;
         let begins = clock.now.since(since) >= OUT_OF_TURN_SPAN;

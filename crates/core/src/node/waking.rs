@@ -1,5 +1,4 @@
-//! This node did not run for a while: what it believed before proves nothing, and its rights may be over.
-//! Not here: noticing it (heart's loop does), how silence is counted (peer/silence.rs).
+//! Handles the end of a stall: discounts the lost time, and discards observations that may be out of date.
 
 use crate::cluster::Cluster;
 use crate::group::State;
@@ -8,7 +7,7 @@ use crate::output::Event;
 use crate::time::ms;
 use std::time::Duration;
 
-/// A stall of this node at least this long costs every peer's silence its count so far.
+/// A stall of at least this length, and at least one keepalive, restarts the failure timeout of every peer.
 const LONG_STALL: Duration = Duration::from_millis(250);
 
 impl Cluster {
@@ -17,10 +16,10 @@ impl Cluster {
         for peer in self.peers.values_mut() {
             peer.excuse(self.clock.now, stall, long);
         }
-        // Many short ones in a row make a host seem dead as well.
+        // Discount short stalls too: many in a row would make a ping node seem dead.
         self.pings.excuse(self.clock.now, stall, long);
         self.clock.stalls.note(stall, self.clock.now);
-        // The clock of the machine may have stood still too, the addresses of a leftover did not wait for it.
+        // Our clock may have stood still while the addresses of a leftover group kept expiring.
         for group in &mut self.groups {
             if let State::Found(leftover) = &mut group.state {
                 leftover.until = leftover.until - stall;
@@ -32,7 +31,7 @@ impl Cluster {
             for group in &mut self.groups {
                 group.wire.forget();
                 group.reach.excuse();
-                // Nobody looked whether the home was there all the time.
+                // The home node may have been down during the stall, so restart the failback delay.
                 group.others.home_fit_since = None;
             }
             self.tell(Event::Stalled { for_ms: ms(stall) });

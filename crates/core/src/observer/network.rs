@@ -1,5 +1,4 @@
-//! The network part of a group's status, above all the time in which this node would detect a failure of the active one.
-//! Not here: the detection itself (peer/signs.rs).
+//! Builds the network part of a group's status, including the time needed to detect a failure of the active node.
 
 use crate::cluster::Cluster;
 use crate::group::Group;

@@ -1,5 +1,4 @@
-//! What people are told of the quorum: its failure and recovery, and its meaning for a group during a partition.
-//! Not here: the evidence itself (voices/report.rs).
+//! Reports the failure and recovery of the quorum, and its effect on a group during a partition.
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
@@ -47,7 +46,7 @@ impl Notifier {
     }
 }
 
-/// `ownerless`: no node that is heard holds the group.
+/// Returns the group's situation during a partition. `ownerless` means that no reachable node runs it.
 pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Option<Partition> {
     let group = &cluster.groups[index];
     let mut silent = cluster.peers.values().filter(|peer| !peer.is_alive());
@@ -66,7 +65,7 @@ pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Opt
     Some(Partition::NoQuorum { silent: peer.name.clone() })
 }
 
-/// Does a start need a vote that cannot come, a fence or a write grant? Then no time of the start can be promised.
+/// Returns whether a start also needs a missing vote, fencing or a write grant, so that no start time can be predicted.
 pub(super) fn needs_more_than_time(cluster: &Cluster, index: usize, peer: &Peer) -> bool {
     let needs_grant = cluster.groups[index].copy.is_some();
     needs_grant

@@ -1,5 +1,4 @@
-//! The periods of one group: it is served by one node, or it is down. A try does not end a period of being down.
-//! Not here: reading the cluster (observer.rs).
+//! Tracks the uptime and downtime of one group. A failed start attempt does not end a period of downtime.
 
 use crate::names::NodeName;
 use crate::status::Period;
@@ -7,27 +6,28 @@ use crate::time::{Moment, ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A run that fails sooner is a relapse. The usual check comes every ten seconds.
+/// A run that fails within this time counts towards a crash loop. The default health check runs every 10 s.
 const SHORT: Duration = Duration::from_secs(15);
-/// After this many relapses in a row the next run is on trial.
+/// This many short runs in a row are a crash loop: the next run is on trial, and does not count as uptime yet.
 const LOOP: u32 = 2;
-/// A run on trial counts once it has outlasted the longest relapse by this much.
+/// A run on trial counts as uptime once it has outlasted the longest short run by this much.
 const MARGIN: Duration = Duration::from_secs(3);
-/// Two nodes that differ by less speak of the same moment.
+/// Two nodes' durations that differ by less than this describe the same period.
 const SAME_MS: u64 = 2000;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Track {
-    /// The present period as it was at that moment. It may have begun before this machine's clock did.
+    /// The current period and the time of its measurement. A start time would not do, as the period may predate this
+    /// host's boot.
     period: Option<(Period, Moment)>,
     run: Option<Run>,
-    /// The node that was starting the group at the last look.
+    /// The node that was starting the group at the last update.
     starter: Option<NodeName>,
     relapses: Relapses,
     changed: bool,
 }
 
-/// A node says that the group runs there.
+/// An uninterrupted run of the group on one node.
 #[derive(Debug, Clone)]
 struct Run {
     on: NodeName,
@@ -70,7 +70,7 @@ impl Track {
         (self.period, self.changed) = (Some((Period { on: on.cloned(), for_ms: 0, exact }, at)), true);
     }
 
-    /// The group runs on that node. True when that is new and no start was seen.
+    /// Records that the group runs on `node`. Returns true if the run is new and its start was not observed.
     pub(super) fn runs(&mut self, node: &NodeName, now: Moment) -> bool {
         if let Some(run) = self.run.as_mut().filter(|run| run.on == *node) {
             let began = run.began;
@@ -83,14 +83,14 @@ impl Track {
         let loops = self.relapses.count >= LOOP && self.relapses.on.contains(node) && self.is_on(None);
         let trial_ends = loops.then(|| now + self.relapses.longest + MARGIN);
         self.run = Some(Run { on: node.clone(), began: now, trial_ends });
-        // A group that ran on through a restart of the daemon keeps its recalled period.
+        // A group that kept running during a daemon restart keeps its restored uptime.
         if !loops && !self.is_on(Some(node)) {
             self.begin(Some(node), started, now);
         }
         !started
     }
 
-    /// The group runs nowhere. `end` says how its run on a node ended.
+    /// Records that no node runs the group. `end` tells how the last run on a given node ended.
     pub(super) fn is_down(&mut self, starter: Option<&NodeName>, now: Moment, end: impl FnOnce(&NodeName) -> End) {
         self.starter = starter.cloned();
         let ended = self.run.take().map(|run| {
@@ -110,12 +110,12 @@ impl Track {
         }
     }
 
-    /// The group may run where this node cannot see it.
+    /// Resets the tracker, because the group may be running where this node cannot observe it.
     pub(super) fn loses_sight(&mut self) {
         *self = Track { changed: self.changed || self.period.is_some(), ..Track::default() };
     }
 
-    /// Takes a peer's word about the present period where it knows more.
+    /// Adopts a peer's value for the current period if it is more accurate than ours.
     pub(super) fn hear(&mut self, theirs: Period, now: Moment) {
         let Some(ours) = self.period(now).filter(|ours| ours.on == theirs.on) else { return };
         let better = match (ours.exact, theirs.exact) {

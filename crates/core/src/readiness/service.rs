@@ -1,5 +1,4 @@
-//! The judgement of the probes that a standby sends to one service address and its ports.
-//! Not here: sending them (systole, hands/readiness), what follows a failed start (group/failing.rs).
+//! Evaluates the probes that a standby sends to one service address and its ports.
 
 use super::{Check, Health, Safeguard};
 use crate::names::NodeName;
@@ -31,7 +30,7 @@ pub enum Response {
     Unsent,
 }
 
-/// The responses that are certain, with the address first.
+/// The confirmed result for each target, with the address first.
 pub type Results = Vec<(Target, Response)>;
 
 /// The probes since the group started on its active node.
@@ -45,6 +44,7 @@ struct Streak {
 }
 
 impl ProbeSeries {
+    /// Records one probe. A success counts immediately, a failure after [`MISSES`] in a row.
     pub fn record(&mut self, target: Target, response: Response) {
         let streak = self.0.entry(target).or_default();
         streak.misses = if response == Response::Open { 0 } else { streak.misses.saturating_add(1) };
@@ -63,6 +63,7 @@ impl ProbeSeries {
         self.0.get(&target).map_or(0, |streak| streak.misses)
     }
 
+    /// Returns the confirmed result of each target that has one.
     pub fn results(&self) -> Results {
         self.0.iter().filter_map(|(target, streak)| Some((*target, streak.certain?))).collect()
     }
@@ -75,16 +76,17 @@ pub struct ProvenTargets(Vec<Proven>);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Proven {
     target: Target,
-    /// The node on which it last answered, unless it has refused there since.
+    /// The node on which the target last answered, unless it has refused connections there since.
     works_on: Option<NodeName>,
 }
 
 impl ProvenTargets {
+    /// Returns the targets that have answered at least once.
     pub fn targets(&self) -> impl Iterator<Item = Target> {
         self.0.iter().map(|proven| proven.target)
     }
 
-    /// Takes the results for a group that runs on `active`.
+    /// Records the probe results for a group that runs on `active`.
     pub fn learn(&mut self, results: &Results, active: &NodeName) {
         for &(target, response) in results {
             match (self.0.iter_mut().find(|proven| proven.target == target), response) {
@@ -96,17 +98,18 @@ impl ProvenTargets {
         }
     }
 
+    /// Stops expecting the target to answer.
     pub fn forget(&mut self, target: Target) {
         self.0.retain(|proven| proven.target != target);
     }
 
-    /// The results that are a fault.
+    /// Returns the failed results of targets that have answered before.
     pub fn failures(&self, results: &Results) -> Results {
         let counts = |target: Target| self.targets().any(|proven| proven == target);
         results.iter().copied().filter(|(target, response)| *response != Response::Open && counts(*target)).collect()
     }
 
-    /// Unknown until every target that counts has a result.
+    /// Returns the overall health. It is unknown until every target that has answered before has a result.
     pub fn health(&self, results: &Results) -> Health {
         if self.failures(results).iter().any(|(_, response)| *response != Response::Unsent) {
             Health::Failed
@@ -117,8 +120,10 @@ impl ProvenTargets {
         }
     }
 
-    /// The ports that refuse on `active` and worked before the move, each with the node where it did. Silence is not enough,
-    /// because the fault may be the prober's. A port that has refused on both nodes is no reason to move again.
+    /// Returns the ports that refuse connections on `active`, each with the node where it worked before the move.
+    ///
+    /// A timeout does not count, because the prober may be at fault. A port that has refused on both nodes is no reason
+    /// to move again.
     pub fn broken_by_move(&self, results: &Results, active: &NodeName) -> Vec<(u16, NodeName)> {
         let refusing = self.0.iter().filter(|proven| results.contains(&(proven.target, Response::Refused)));
         let moved = refusing.filter_map(|proven| match (proven.target, &proven.works_on) {

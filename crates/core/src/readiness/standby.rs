@@ -1,5 +1,4 @@
-//! The judgement of a standby's checks of itself: it could start everything, and nothing of a group runs on it.
-//! Not here: the checks (systole, hands/executor/preflight.rs and hands/readiness/standby.rs).
+//! Evaluates a standby's self-checks: it must be able to start every group, and must not run any of their resources.
 
 use super::{Check, Health, Safeguard};
 use crate::names::NodeName;
@@ -15,7 +14,7 @@ pub enum StandbyFault {
 
 #[derive(Debug, Clone)]
 enum Suspicion {
-    /// An administrator may be in the middle of a change.
+    /// The fault is not reported yet, because an operator may be in the middle of a change.
     SeenOnce,
     Confirmed(String),
 }
@@ -37,10 +36,12 @@ impl StandbyEvidence {
         health
     }
 
+    /// Returns whether the last check found this fault, confirmed or not.
     pub fn suspects(&self, fault: StandbyFault, subject: &str) -> bool {
         self.0.contains_key(&(fault, subject.to_owned()))
     }
 
+    /// Summarises the standby's state. The first confirmed fault fails the check.
     pub fn check(&self, node: &NodeName, age_ms: Option<u64>) -> Check {
         let reason = self.0.values().find_map(|suspicion| match suspicion {
             Suspicion::SeenOnce => None,

@@ -1,5 +1,4 @@
-//! What the network means for one group: how soon a failover would begin, and where its addresses are.
-//! Not here: finding that out (observer/network.rs).
+//! The network part of a group's status: how fast a failure is detected, and where the service addresses are.
 
 use crate::names::NodeName;
 use crate::pulse::Protocol;
@@ -9,13 +8,15 @@ use crate::time::ms;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The network state of one group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupNetwork {
-    /// Known on a standby that hears the active node, and on any node if the configuration rules the host probe out.
+    /// The failure detection time. Known on a standby that sees the active node, and on any node if the configuration
+    /// rules out the host probe.
     pub detection: Option<Detection>,
     /// The services run here without their addresses, until the peer confirms that it has not taken over.
     pub suspended: bool,
-    /// It runs here, and neither the peer nor a neighbour answers this node.
+    /// The group runs here, but neither the peer nor a neighbour answers this node.
     pub cut_off: bool,
     /// The silent peer whose hardware address answers for the group.
     pub answering_node: Option<NodeName>,
@@ -32,7 +33,7 @@ pub struct Detection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DetectionLimit {
-    /// The host probe decides.
+    /// Nothing delays detection: the timeout of the host probe applies.
     HostProbe,
     /// The host probe would be no faster than deadtime.
     Deadtime,
@@ -44,12 +45,12 @@ pub enum DetectionLimit {
     ArpSuppression,
     /// A node does not answer the host probe, or is a Heartbeat.
     Unanswered,
-    /// No third machine is known that could show that the standby's own port works.
+    /// No neighbour is known that could prove that the standby's own switch port works.
     NoNeighbour,
 }
 
 impl Detection {
-    /// The best that the configuration allows, while all groups are on their home nodes.
+    /// Returns the fastest detection that the configuration allows, with all groups on their home nodes.
     pub fn configured(settings: &Settings, group: &GroupSettings) -> Detection {
         let mut together = settings.groups.iter().filter(|other| other.home() == group.home());
         let unprobed = together.any(|other| other.probe != Probing::On).then_some(DetectionLimit::NoArpProbe);
@@ -74,7 +75,7 @@ impl Detection {
 }
 
 impl DetectionLimit {
-    /// The limit that holds wherever the group runs.
+    /// Returns the limit that the configuration imposes regardless of where the group runs.
     pub(crate) fn of(settings: &Settings, group: &GroupSettings) -> Option<DetectionLimit> {
         match settings.timing.fastdead().floor() {
             None => Some(DetectionLimit::FastdeadOff),

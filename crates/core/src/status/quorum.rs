@@ -1,41 +1,42 @@
-//! The quorum in a status, as a node and as a witness machine sees it.
+//! The status of the quorum, as a node and as a witness host sees it.
 
 use crate::names::NodeName;
 use crate::vote::Rule;
 use serde::{Deserialize, Serialize};
 
-/// Which rule is in force here, and what the other two voices say.
+/// The quorum rule in force on this node, and the state of the other two voters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoicesStatus {
     pub rule: Rule,
     pub voices: Vec<VoiceStatus>,
-    /// For how long this node may hold groups without another answer; nothing where it needs none.
+    /// The remaining time of this node's lease, or `None` if it needs none.
     pub lease_ms: Option<u64>,
-    /// Its addresses are off until a voice answers.
+    /// This node has lost quorum, and its service addresses are removed until a voter answers.
     pub stands_back: bool,
-    /// It needs no other voice: a person has said that both are gone, or the other two nodes have left.
+    /// This node runs without quorum, because an operator has forced it or both other nodes have shut down.
     pub vouched: bool,
 }
 
+/// The state of another voter: a peer or a witness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoiceStatus {
     pub name: String,
-    /// It is no node.
+    /// The voter is a witness and not a node.
     pub witness: bool,
-    /// Age of its newest word.
+    /// The age of the voter's newest response.
     pub word_ms: Option<u64>,
-    /// The node that it counts out.
+    /// The node that this voter considers dead.
     pub out: Option<NodeName>,
-    /// Why the third voice cannot count because of it.
+    /// The problem with this voter that keeps the quorum from working.
     pub trouble: Option<String>,
 }
 
-/// One node as a witness machine hears it.
+/// One node as a witness host sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Witnessed {
     pub node: NodeName,
     pub last_beat_ms: Option<u64>,
-    /// The one that it said last.
+    /// The quorum rule that the node last announced.
     pub rule: Option<Rule>,
     pub out: bool,
 }

@@ -1,30 +1,29 @@
 //! The status of a group's replication.
-//! Not here: gathering it (copies/report.rs, copies/health.rs).
 
 use crate::names::NodeName;
 use crate::replication::DetailKind;
 use crate::right::Arbiter;
 use serde::{Deserialize, Serialize};
 
-/// How the two copies of a group stand.
+/// The state of a group's primary and replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
     pub number: u64,
-    /// The node that may confirm writes alone.
+    /// The node that holds the write grant, and so may run standalone.
     pub right: Option<NodeName>,
     pub arbiter: Arbiter,
-    /// The other node is heard, and has the same line.
+    /// The peer is reachable, and agrees on the term of the write grant.
     pub agreed: bool,
-    /// Both have every committed write.
+    /// The replica is in sync: both nodes have every committed write.
     pub complete: bool,
     pub behind_bytes: Option<u64>,
-    /// Why the writer here confirms nothing.
+    /// The reason why writes are blocked on this primary.
     pub frozen: Option<String>,
-    /// Why this node cannot become the writer.
+    /// The reason why this node cannot become the primary.
     pub outdated: Option<String>,
-    /// What its script has failed with here.
+    /// The error of the replica script on this node.
     pub trouble: Option<String>,
-    /// What the scripts of both nodes report. The observer adds this and the following.
+    /// The messages of both nodes' replica scripts. The observer adds this and the following fields.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<NodeDetail>,
     /// The script on this node reports that data are being replicated.
@@ -35,7 +34,7 @@ pub struct CopyStatus {
     pub blocked: bool,
 }
 
-/// One sentence of the replica script on a node.
+/// One message of the replica script on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeDetail {
     pub node: NodeName,

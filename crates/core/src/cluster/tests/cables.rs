@@ -1,4 +1,4 @@
-//! Cables: what a node without one may take, give and say.
+//! Tests of carrier loss and of changing interfaces.
 
 use super::world::{KEY, World, millis, name, secs};
 use crate::{Event, GroupId, Input, Place};
@@ -21,7 +21,7 @@ fn a_switch_that_takes_the_carrier_of_both_moves_nothing() {
     world.carrier("a", false);
     world.carrier("b", false);
     world.run(secs(60));
-    // The serial line was too slow for an answer in time.
+    // The group was released before the peer's reply arrived over the slow serial link.
     assert!(world.holders().is_empty());
     world.carrier("a", true);
     world.carrier("b", true);
@@ -45,8 +45,8 @@ fn placed(interfaces: &[(&str, bool)], lacks: Option<&str>) -> Input {
     Input::Placed { group: GroupId::of_key(KEY), place: Place { interfaces, lacks: lacks.map(str::to_owned) } }
 }
 
-/// The address of its network, its VLAN or its bond comes later than the daemon: that is no failure, and from then on that
-/// interface counts.
+/// An interface, VLAN or bond that appears after the daemon has started is not a failure. Its carrier counts from then
+/// on.
 #[test]
 fn a_group_waits_until_its_address_has_a_place_and_follows_its_cable_from_then_on() {
     let mut world = World::new(&["a", "b"]);
@@ -62,7 +62,7 @@ fn a_group_waits_until_its_address_has_a_place_and_follows_its_cable_from_then_o
     world.input("a", Input::CarrierChanged { interface: "vlan5".into(), carrier: false });
     let took = world.until(secs(1), "b serves", |w| w.serves("b"));
     assert!(took < millis(500), "{took:?}");
-    // It belongs to another one now, whose cable is known to be out too.
+    // The address moves to another interface, which has no carrier either.
     world.input("a", placed(&[("eth7", false)], None));
     world.input("a", Input::CarrierChanged { interface: "vlan5".into(), carrier: true });
     world.run(secs(30));

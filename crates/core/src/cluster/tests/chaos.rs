@@ -1,5 +1,5 @@
-//! Random misfortune from a seed. Without a partition and without a stall there must never be two holders,
-//! and when the misfortune ends there must be one.
+//! Seeded random faults. Only a partition or a stall may cause a split brain, and exactly one node runs the group
+//! afterwards.
 
 use super::world::{KEY, World, millis, name, secs};
 use crate::{Ask, Which};
@@ -32,7 +32,7 @@ fn misfortune(world: &mut World) {
     }
 }
 
-/// More misfortune than any timing can tell from death: silence of a living peer.
+/// Injects a random fault, including partitions and stalls, which no timeout can tell from a dead peer.
 fn isolation(world: &mut World) {
     let text = if world.random().is_multiple_of(2) { "a" } else { "b" };
     match world.random() % 6 {
@@ -46,7 +46,7 @@ fn isolation(world: &mut World) {
     }
 }
 
-/// The end of all misfortune: everything mended, switched on, forgiven.
+/// Fixes all faults, boots all nodes and clears their failures.
 fn mend(world: &mut World) {
     world.run(secs(31));
     world.partition("a", "b", false);
@@ -60,8 +60,8 @@ fn mend(world: &mut World) {
     }
 }
 
-/// On all processors: these are most of what the tests of this crate compute. `make test` plays all seeds; a developer who
-/// waits for these tests has each fourth.
+/// Runs the seeds on all processors, as they dominate this crate's test time. Without `EVERY_SEED`, only every fourth
+/// runs.
 fn play(seeds: impl Iterator<Item = u64> + Send, seed: impl Fn(u64) + Sync) {
     let every = if std::env::var_os("EVERY_SEED").is_some() { 1 } else { 4 };
     let seeds = Mutex::new(seeds.filter(|seed| seed % every == 0));
@@ -82,11 +82,11 @@ fn random_misfortune_without_partition_never_makes_two_holders_and_ends_with_one
             misfortune(&mut world);
             let pause = millis(world.random() % 15_000);
             world.run(pause);
-            assert_eq!(world.both, secs(0), "seed {seed}: two holders before {:?}", world.now);
+            assert_eq!(world.both, secs(0), "seed {seed}: split brain before {:?}", world.now);
         }
         mend(&mut world);
         world.run(secs(90));
-        assert_eq!(world.holders().len(), 1, "seed {seed}: after the end of all misfortune");
+        assert_eq!(world.holders().len(), 1, "seed {seed}: after all faults were fixed");
         assert_eq!(world.both, secs(0), "seed {seed}");
     });
 }
@@ -102,7 +102,7 @@ fn three_nodes_under_random_misfortune_never_have_two_holders() {
             misfortune(&mut world);
             let pause = millis(world.random() % 15_000);
             world.run(pause);
-            assert_eq!(world.both, secs(0), "seed {seed}: two holders before {:?}", world.now);
+            assert_eq!(world.both, secs(0), "seed {seed}: split brain before {:?}", world.now);
         }
         for text in ["a", "b", "c"] {
             world.node(text).broken = false;
@@ -119,7 +119,7 @@ fn three_nodes_under_random_misfortune_never_have_two_holders() {
 
 #[test]
 fn after_partitions_and_stalls_of_any_kind_one_holder_is_left() {
-    // 768: both had released it to the other in the same epoch, and each waited for the other.
+    // In the extra seed, both nodes release the group to each other in the same epoch, which must not deadlock.
     play((0..400).chain([768]), |seed| {
         let mut world = World::new(&["a", "b"]).seed(seed, seed % 100);
         world.boot("a");
@@ -130,11 +130,11 @@ fn after_partitions_and_stalls_of_any_kind_one_holder_is_left() {
             world.run(pause);
         }
         mend(&mut world);
-        // Both hear each other within a keepalive; a doubled group is single again well before a deadtime.
+        // Heartbeats resume within a keepalive, so a split brain ends well before deadtime.
         world.run(secs(5));
         world.both = secs(0);
         world.run(secs(90));
-        assert_eq!(world.holders().len(), 1, "seed {seed}: after the end of all misfortune");
-        assert_eq!(world.both, secs(0), "seed {seed}: two holders long after the heal");
+        assert_eq!(world.holders().len(), 1, "seed {seed}: after all faults were fixed");
+        assert_eq!(world.both, secs(0), "seed {seed}: split brain long after the partition healed");
     });
 }

@@ -1,9 +1,9 @@
-//! Nodes that crash with a group and are back before anybody can know that they were dead.
+//! Tests of active nodes that crash and return before they are declared dead.
 
 use super::world::{World, millis, name, secs};
 use crate::{ClaimState, Event};
 
-/// The owner is off for five seconds.
+/// Powers the node off for five seconds.
 fn crash(world: &mut World, node: &str) {
     world.power_cut(node);
     world.run(secs(5));
@@ -30,7 +30,7 @@ fn a_home_that_crashes_again_and_again_waits_longer_each_time() {
     }
     assert_eq!(held_down(&world, "b"), [20_000, 40_000, 80_000, 160_000, 320_000, 640_000, 640_000]);
     assert_eq!(world.both, secs(0));
-    // After a long quiet time the first crash is a first one again.
+    // After a long quiet period, the crash count is reset.
     world.run(secs(1300));
     crash(&mut world, "a");
     world.until(secs(1), "a serves", |w| w.serves("a"));

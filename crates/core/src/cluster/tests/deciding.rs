@@ -1,4 +1,4 @@
-//! The facts that a start or a stop leaves behind, for `systole why`.
+//! Tests of the timeline of starts and stops that `systole why` shows.
 
 use super::world::{World, name, secs};
 use crate::status::Verdict;

@@ -1,4 +1,4 @@
-//! Verdicts before deadtime, what forbids them, and questions to a suspect.
+//! Tests of failure detection before deadtime, and of liveness requests to a late peer.
 
 use super::world::{World, name, secs};
 use crate::status::Verdict;
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 const DAY: u64 = 24 * 3600;
 
-/// The tutorial's times on a LAN and a serial line, after two minutes; b knows a's silences of a day.
+/// Returns a pair with the tutorial's timers, a LAN and a serial link, in which b has `observed` the heartbeat gaps of
+/// a.
 fn world(fastdead: FastDead, observed: Observed) -> World {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap().with_fastdead(fastdead);
     let mut world = World::with(&["a", "b"], timing, Failback::On);
@@ -70,7 +71,7 @@ fn a_silence_that_was_survived_makes_the_next_verdict_later() {
 
 #[test]
 fn a_late_node_is_asked_and_its_answer_ends_the_suspicion() {
-    // Of half of all frames both ways no beat may come for long; questions and answers do.
+    // With 50 % loss, many heartbeats in a row can be lost, but the frequent liveness requests get through.
     let mut world = world(FastDead::Auto, Observed::default());
     world.loss = 500;
     world.run(secs(1800));

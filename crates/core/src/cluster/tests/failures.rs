@@ -1,9 +1,9 @@
-//! The last words of a dead heart, the first words after a stall, and lost frames.
+//! Tests of crash notices, the first heartbeat after a stall, and lost frames.
 
 use super::world::{World, millis, name, secs};
 use crate::{ClaimState, Event, Input};
 
-/// Heart of a dies; hands releases everything and says what it was left with.
+/// Kills node a and sends its crash notice, of which the first `ahead` messages are lost.
 fn dies_with_last_words(world: &mut World, ahead: usize) {
     let words = world.core("a").last_words();
     world.power_cut("a");
@@ -43,7 +43,7 @@ fn last_words_without_the_beat_free_nothing_and_those_of_an_older_life_neither()
     assert_eq!(world.nodes[&name("b")].starts, 1);
 }
 
-/// Its beat would say that the group runs, and the kernel has taken the address away. Found by seeds of the simulator.
+/// A premature heartbeat would claim a running group whose address the kernel has already removed.
 #[test]
 fn after_a_stall_nothing_is_said_before_it_is_known_that_the_address_expired() {
     let mut world = World::settled(&["a", "b"]);

@@ -1,4 +1,4 @@
-//! Groups that follow a leader: they run where the page of a node says yes, whatever else would draw them.
+//! Tests of groups that follow a leader instead of the normal placement rules.
 
 use super::world::{KEY, World, secs};
 use crate::{GroupId, Input, Lead};
@@ -14,7 +14,7 @@ fn where_two_nodes_say_that_they_lead_nothing_moves() {
     world.input("b", says(Lead::Here));
     world.until(secs(3), "the leader serves", |w| w.serves("b"));
     world.run(secs(30));
-    // Its home did not lead when the group came to b, and is owed nothing for that.
+    // The group does not fail back when its home node also reports that it leads.
     world.input("a", says(Lead::Here));
     world.run(secs(120));
     assert!(world.serves("b"));

@@ -1,4 +1,4 @@
-//! A core that is made to do wrong: the guard holds it back, and the cluster goes on.
+//! Tests in which the core is forced to misbehave: the guard vetoes the output, and the cluster keeps working.
 
 use super::world::{World, secs};
 use crate::group::Step;

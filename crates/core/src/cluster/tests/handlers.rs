@@ -1,4 +1,4 @@
-//! A copy that asks by itself whether it may go on stands frozen until the answer, so it always gets one.
+//! A replication handler that requests the write grant blocks writes until the response, so it must always get one.
 
 use super::world::{World, secs};
 use crate::copies::Replica;
@@ -8,7 +8,7 @@ use crate::{Answer, Ask, AskId, Cluster, GroupId, Input, Moment, Output};
 
 const HANDLER: AskId = AskId(7);
 
-/// The holder of a group with a copy, its handler's question, and the time.
+/// Returns the core of a replicated group's active node, the handler's request, and the current time.
 fn holder() -> (Cluster, Input, Moment) {
     let world = World::settled(&["a", "b"]);
     let (mut core, settings) = (world.core("a").clone(), CopySettings { id: GroupId(1), risk: false, reports: false });

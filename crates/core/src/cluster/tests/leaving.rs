@@ -1,10 +1,11 @@
-//! The end of a node: goodbyes and the beats before them, and what is said when something is left.
+//! Tests of shutdown notices, and of peers that resume after a stall.
 
 use super::overtaken::forged;
 use super::world::{LINKS, World, millis, name, secs};
 use crate::{Ask, ClaimState, Event, Input};
 
-/// By the LAN come the goodbyes, by the slower serial line the beat that they need: a takeover of a dead time for nothing.
+/// The shutdown notice arrives over the LAN, before the final heartbeat on the slower serial link. That must not cost a
+/// deadtime.
 #[test]
 fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
     let mut world = World::settled(&["a", "b"]);
@@ -18,7 +19,7 @@ fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
     assert_eq!(world.both, secs(0));
 }
 
-/// Goodbyes are said three times, each behind a beat that frees everything, and a bad network turns them all round.
+/// The shutdown notice is sent three times, each after a final heartbeat, and the network reorders them all.
 #[test]
 fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
     let mut world = World::settled(&["a", "b"]);
@@ -48,7 +49,7 @@ fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
 #[test]
 fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     let mut world = World::settled(&["a", "b"]);
-    // The goodbye of a node that has let nothing go; what follows is that it goes on.
+    // Send a shutdown notice in the name of a node that keeps running the group.
     let a = world.core("a");
     let (from, generation) = (a.settings.me.clone(), Some(a.life.identity.generation));
     let sequence = Some(crate::Sequence(a.voice.said.0 + 1));
@@ -60,7 +61,7 @@ fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     assert_eq!(world.told("b", |e| matches!(e, Event::PeerLeft { .. })), 0);
 }
 
-/// Where the wire is not asked nobody else would say that somebody is there.
+/// Without ARP probes, nothing would reveal that the peer has restarted and runs the group.
 #[test]
 fn an_old_goodbye_is_no_ground_for_a_node_that_was_cut_off_itself() {
     let mut world = World::settled(&["a", "b"]);
@@ -85,7 +86,7 @@ fn an_old_goodbye_is_no_ground_for_a_node_that_was_cut_off_itself() {
     assert!(world.serves("a"));
 }
 
-/// The goodbye came first, and counted with the beat that proved it, before anybody looked.
+/// The shutdown notice overtakes the final heartbeat, so the peer is never seen alive and idle.
 #[test]
 fn a_sleeper_that_wakes_only_to_leave_is_announced_over() {
     let mut world = World::settled(&["a", "b"]);
@@ -119,7 +120,7 @@ fn a_sleeper_that_wakes_only_to_leave_is_announced_over() {
     assert_eq!(world.announced, before + 1);
 }
 
-/// Its goodbye waited behind the beat at whose hearing the group would have gone.
+/// The home node's shutdown notice is queued behind the heartbeat that would trigger the failback.
 #[test]
 fn a_group_does_not_go_home_before_all_that_waited_is_heard() {
     let mut world = World::settled(&["a", "b"]);
@@ -140,7 +141,8 @@ fn a_group_does_not_go_home_before_all_that_waited_is_heard() {
     assert!(world.serves("b"));
 }
 
-/// A data base takes its time, and its address was announced before it began: for as long its clients would ask the sleeper.
+/// A database starts slowly, after its address is announced. Without a second announcement, clients would use the
+/// resumed peer until then.
 #[test]
 fn a_sleeper_that_lets_go_during_the_start_is_announced_over_at_once() {
     let mut world = World::settled(&["a", "b"]);

@@ -1,10 +1,11 @@
-//! Both processes are killed and come back within the lifetime of the addresses: nothing moves, unless somebody else has it.
+//! Tests in which the daemon is killed and restarts before its addresses expire. It keeps the group unless a peer has
+//! taken over.
 
 use super::world::{KEY, World, millis, name, secs};
 use crate::output::GroupChange;
 use crate::{Condition, Event, GroupId, Input, Probing, Wire};
 
-/// Both up, a serving; a lifetime would be 9 s.
+/// Returns a settled pair in which a runs the group.
 fn world(probe: Probing) -> World {
     let mut world = World::new(&["a", "b"]);
     world.probe = probe;
@@ -25,12 +26,12 @@ fn changes(world: &World, text: &str, wanted: GroupChange, word: &str) -> usize 
 fn what_the_peer_has_taken_meanwhile_is_never_kept() {
     let mut world = world(Probing::Off);
     world.kill("a", Some(9));
-    // The machine stood still with its clock, so its address has not expired.
+    // The host was frozen together with its clock, so its address has not expired.
     world.until(secs(12), "b took it", |w| w.nodes[&name("b")].runs);
     world.run(secs(1));
     world.boot("a");
     world.until(secs(4), "only b", |w| w.holders() == ["b"]);
-    assert_eq!(changes(&world, "a", GroupChange::Releasing, "b has it by now"), 1);
+    assert_eq!(changes(&world, "a", GroupChange::Releasing, "b has taken it over"), 1);
     assert_eq!(changes(&world, "a", GroupChange::Kept, ""), 0);
 }
 
@@ -47,19 +48,19 @@ fn alone_it_is_kept_where_nobody_answers_for_the_address_and_given_up_where_some
         world.run(secs(1));
         world.boot("a");
         world.run(secs(20));
-        assert_eq!(changes(&world, "a", GroupChange::Kept, "b is not heard yet"), kept, "{wire:?}");
+        assert_eq!(changes(&world, "a", GroupChange::Kept, "no heartbeat from b yet"), kept, "{wire:?}");
         assert_eq!(changes(&world, "a", GroupChange::Releasing, "left over"), 1 - kept, "{wire:?}");
         assert_eq!(jobs(&world, "a") == before, kept == 1);
     }
 }
 
-/// Its beat is on its way: what is silent on the wire is no proof before a living peer has had the time for a beat.
+/// An unanswered ARP probe proves nothing until a live peer has had time to send a heartbeat.
 #[test]
 fn a_silent_wire_alone_keeps_nothing_before_a_peer_that_lives_has_spoken() {
     let mut world = world(Probing::On);
     world.kill("a", Some(9));
     world.until(secs(12), "b took it", |w| w.nodes[&name("b")].runs);
-    // Just after a beat of b, so that its next one comes after the round.
+    // Boot just after a heartbeat of b, so that its next one arrives after the round of probes.
     world.run(millis(100));
     world.boot("a");
     world.until(secs(6), "only b", |w| w.holders() == ["b"]);
@@ -68,7 +69,7 @@ fn a_silent_wire_alone_keeps_nothing_before_a_peer_that_lives_has_spoken() {
 
 #[test]
 fn what_was_kept_is_ours_in_every_way() {
-    // Hands was killed later, and found half of it.
+    // After the adoption, the hands process restarts and finds the group partly running.
     let mut world = world(Probing::On);
     world.kill("a", Some(8));
     world.run(secs(1));

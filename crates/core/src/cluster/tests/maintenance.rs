@@ -1,4 +1,4 @@
-//! Maintenance: nothing moves while somebody works, it ends by itself, and afterwards all is served once.
+//! Tests of maintenance: nothing moves during it, it ends by itself, and each group then runs on one node.
 
 use super::world::{KEY, World, millis, name, secs};
 use crate::output::GroupChange;
@@ -8,7 +8,7 @@ fn maintain(for_s: u64) -> Ask {
     Ask::Maintain { groups: vec![], for_ms: Some(for_s * 1000), why: "new cable".into() }
 }
 
-/// On, by a command to that node.
+/// Switches maintenance on with a command on `node`.
 fn on(world: &mut World, node: &str, for_s: u64) {
     let id = world.ask(node, maintain(for_s));
     world.run(secs(1));
@@ -48,7 +48,7 @@ fn what_fails_is_told_and_left_and_at_the_end_it_is_looked_at() {
     world.until(secs(12), "a serves again", |w| w.serves("a"));
     assert_eq!(world.nodes[&name("b")].starts, 0);
 
-    // Somebody has started it by hand: that is seen, and nothing is done to it.
+    // An operator restarts the service manually. The daemon notices that, and does not interfere.
     on(&mut world, "a", 300);
     let before = jobs(&world);
     fails(&mut world, "a");
@@ -65,7 +65,7 @@ fn what_fails_is_told_and_left_and_at_the_end_it_is_looked_at() {
     assert_eq!(jobs(&world), before);
 }
 
-/// Otherwise the group would stay dark for ever.
+/// Without a second inspection, the group would stay down for ever.
 #[test]
 fn what_nobody_could_look_at_when_it_ended_is_looked_at_again() {
     let mut world = World::settled(&["a", "b"]);
@@ -81,22 +81,22 @@ fn what_nobody_could_look_at_when_it_ended_is_looked_at_again() {
 fn it_is_refused_where_it_would_not_hold() {
     let mut world = World::settled(&["a", "b"]);
     refused(&mut world, "a", maintain(24 * 3600 + 1), "24 h");
-    refused(&mut world, "a", maintain(0), "a second");
+    refused(&mut world, "a", maintain(0), "between 1 s");
     let unknown = Ask::Maintain { groups: vec!["mysql".into()], for_ms: None, why: String::new() };
     refused(&mut world, "a", unknown, "no group is called");
     let long = Ask::Maintain { groups: vec![], for_ms: None, why: "a".repeat(101) };
-    refused(&mut world, "a", long, "100 letters");
+    refused(&mut world, "a", long, "100 bytes");
 
-    // An earlier version does not know the word, and takes over.
+    // An older version ignores maintenance, and takes over.
     world.earlier.insert(name("b"));
-    refused(&mut world, "a", maintain(600), "b did not say");
+    refused(&mut world, "a", maintain(600), "b did not confirm");
     world.power_cut("a");
     world.until(secs(13), "b serves", |w| w.serves("b"));
     world.earlier.clear();
 
     world.boot("a");
     world.until(secs(30), "the way home", |w| w.holders().is_empty() || w.serves("a"));
-    refused(&mut world, "b", maintain(600), "under way");
+    refused(&mut world, "b", maintain(600), "is being started, stopped");
 }
 
 #[test]
@@ -104,12 +104,12 @@ fn a_refusal_leaves_the_maintenance_of_before() {
     let mut world = World::settled(&["a", "b"]);
     on(&mut world, "a", 600);
     world.earlier.insert(name("b"));
-    refused(&mut world, "a", maintain(3600), "b did not say");
+    refused(&mut world, "a", maintain(3600), "b did not confirm");
     let left = world.core("a").maintenance_status().unwrap().left_ms;
     assert!((590_000..600_000).contains(&left), "{left}");
 }
 
-/// A refused one must not keep groups dark up to the end that it was meant for.
+/// A refused maintenance must not delay a failover until its requested end.
 #[test]
 fn a_node_that_knows_of_no_maintenance_is_taken_over_after_a_refused_one() {
     let mut world = World::settled(&["a", "b"]);
@@ -141,7 +141,7 @@ fn who_did_not_hear_that_it_is_over_may_have_its_address_up_to_the_end() {
         world.run(secs(20));
         assert_eq!(world.serves("b"), !waits, "{probe:?}");
         if waits {
-            let refused = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains("may stay there"));
+            let refused = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains("may keep the service address"));
             assert_eq!(world.told("b", refused), 1);
             world.run(secs(470));
             assert!(!world.serves("b"));

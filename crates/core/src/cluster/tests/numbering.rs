@@ -1,5 +1,4 @@
-//! Numbers beside a Heartbeat: acknowledgements, requests to send again, and answers to such requests.
-//! Not here: whole clusters (world.rs); the Heartbeat is made by hand (numbering/beside.rs).
+//! Tests of sequence numbers with a scripted legacy peer: acknowledgements and retransmissions.
 
 mod anew;
 pub(super) mod beside;
@@ -31,7 +30,7 @@ fn what_is_addressed_to_others_is_counted_and_acknowledged_but_not_acted_on() {
     let mut message = b.frame(b.number, Body::ReqNodes);
     message.to = Some(name("c"));
     b.hears(message.clone());
-    // The uuid decides, even where the name says otherwise.
+    // The destination UUID takes precedence over the destination name.
     message.to = Some(name("b"));
     message.to_uuid = Some(THEIRS);
     message.sequence = Some(Sequence(5));

@@ -1,5 +1,5 @@
-//! Resources beside a Heartbeat: node b is ours and home of one group, node a is the Heartbeat and home of another.
-//! What it says was captured. Not here: numbers and proofs (numbering.rs).
+//! Tests of the resource protocol with a legacy peer, based on captured messages. Node b runs Systole and node a runs
+//! Heartbeat; each is the home of one group.
 
 mod moves;
 mod pings;
@@ -30,6 +30,7 @@ fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> Beside {
     let group = |key: &str, home: &str, other: &str| GroupSettings {
         id: GroupId::of_key(key),
         key: key.into(),
+        label: None,
         nodes: vec![name(home), name(other)],
         interfaces: vec!["eth0".into()],
         probe: crate::Probing::Off,
@@ -56,13 +57,13 @@ fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> Beside {
 }
 
 impl Beside {
-    /// It acknowledges our newest message: from now on its word counts.
+    /// Lets the peer acknowledge our newest message, so that its messages are trusted.
     fn proves_itself(&mut self) {
         let newest = self.core.voice.said;
         self.says_aside(Body::Ack { sequence: newest });
     }
 
-    /// Everything that hands was asked for is done.
+    /// Completes all pending jobs successfully, and returns them.
     fn work(&mut self) -> Vec<(JobKind, &'static str)> {
         let jobs = std::mem::take(&mut self.jobs);
         let done =
@@ -73,7 +74,7 @@ impl Beside {
         done
     }
 
-    /// What we said about resources since the last look.
+    /// Takes the resource protocol messages sent since the last call.
     fn resources(&mut self) -> Vec<Body> {
         let said = std::mem::take(&mut self.said).into_iter().map(|(_, m)| m.body);
         let numbers = |b: &Body| matches!(b, Body::Status { .. } | Body::Ack { .. } | Body::Rexmit { .. });
@@ -90,7 +91,7 @@ impl Beside {
         group.here() == ClaimState::Running
     }
 
-    /// It is there, active, proved; both have said that they start.
+    /// Lets the peer join: it becomes active, acknowledges us and sends `starting`.
     fn meets(&mut self) {
         for state in [NodeState::Init, NodeState::Up, NodeState::Active] {
             self.says(status(state));
@@ -99,7 +100,7 @@ impl Beside {
         self.says(Body::Starting);
     }
 
-    /// Both serve their own group.
+    /// Runs until each node serves its own group.
     fn settles(&mut self) {
         self.meets();
         self.says(report(Hold::None, false));
@@ -109,7 +110,7 @@ impl Beside {
         self.resources();
     }
 
-    /// It falls silent; we serve everything.
+    /// Lets the peer time out, so that this node runs both groups.
     fn dies(&mut self) {
         self.pass(secs(11));
         self.work();
@@ -117,7 +118,7 @@ impl Beside {
         self.resources();
     }
 
-    /// A new life of it, up to where both are stable.
+    /// Restarts the peer, and runs until both nodes are stable.
     fn returns(&mut self) {
         self.generation += 1;
         self.number = 0;
@@ -181,7 +182,8 @@ fn what_it_holds_already_is_left_to_it_until_it_gives_it() {
     assert_eq!(b.resources(), [ask(Hold::Foreign, "done"), report(Hold::Local, true)]);
 }
 
-/// A node that returns says that it is active before it can start anything, and Heartbeat offers its half at once.
+/// A returning node reports `active` before it can start resources, and the legacy peer offers the failback
+/// immediately.
 #[test]
 fn an_offer_that_comes_too_early_is_answered_when_something_can_run_here() {
     let mut b = pair(Failback::On);
@@ -252,7 +254,7 @@ fn its_goodbye_gives_us_everything_at_once() {
     assert_eq!(b.work(), [], "it is still releasing");
     b.says(Body::ShutDone);
     assert_eq!(b.work(), [(JobKind::Start, THEIRS)]);
-    // It beats on for two seconds.
+    // Heartbeat keeps sending for two seconds after its shutdown notice.
     b.says(status(NodeState::Active));
     b.pass_beating(2);
     assert_eq!(b.work(), []);
@@ -282,7 +284,7 @@ fn our_goodbye_comes_after_everything_is_released_and_can_be_asked_for_again() {
     assert!(b.core.life.has_ended());
 }
 
-/// Found by fuzzing: the end waited for that stop, and this node was awake again and again until it was done.
+/// The exit waits for that stop, and the core must sleep meanwhile instead of spinning.
 #[test]
 fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
     let mut b = settled(Failback::On);
@@ -292,7 +294,7 @@ fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
     b.input(Input::HandsDown);
     b.input(Input::HandsUp { found: vec![(GroupId::of_key(MINE), crate::Condition::Partial)] });
     let later = b.core.clock.now + secs(5);
-    // The first one asks the late peer, and looks again at once.
+    // The first tick sends a liveness request to the late peer, and asks for an immediate second tick.
     b.core.handle(later, Input::Tick);
     b.core.handle(later, Input::Tick);
     assert!(!b.core.life.has_ended() && b.core.clock.alarm() > later);
@@ -305,11 +307,11 @@ fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
 fn a_heal_in_the_same_life_moves_nothing_here_while_it_restarts_itself() {
     let mut b = settled(Failback::On);
     b.dies();
-    // The cable is back: its life is the same, it holds everything too, gives it up and comes back (9.7).
+    // The partition heals. The peer runs all groups too, so it releases them and restarts itself.
     b.says(status(NodeState::Active));
     b.pass_beating(2);
     b.proves_itself();
-    // What it said while it was alone comes late, because we ask for it.
+    // The peer's report from during the partition arrives as a retransmission.
     b.says(report(Hold::All, true));
     assert_eq!(b.work(), []);
     b.says(Body::Resource { hold: Hold::None, full: true, stable: Some(false), info: Some("shutdown".into()) });
@@ -320,7 +322,8 @@ fn a_heal_in_the_same_life_moves_nothing_here_while_it_restarts_itself() {
     assert_eq!(b.resources().last(), Some(&ask(Hold::Foreign, "me")));
 }
 
-/// A silence that only this node had noticed: the other one gives nothing up, and both would have its half for ever.
+/// Only this node noticed the partition. The peer releases nothing, so without a new report the split brain would never
+/// end.
 #[test]
 fn one_that_had_not_missed_us_is_asked_what_it_holds_after_the_heal() {
     let mut b = settled(Failback::Off);
@@ -354,7 +357,7 @@ fn in_legacy_mode_one_that_had_not_missed_us_gets_its_own_without_asking() {
 #[test]
 fn what_it_took_from_us_alive_is_let_go() {
     let mut b = settled(Failback::Off);
-    // It does not hear us, and takes over.
+    // The peer does not receive our heartbeats, and takes over.
     b.says(report(Hold::All, true));
     assert_eq!(b.work(), [(JobKind::Stop, MINE)]);
     assert_eq!(b.resources().last(), Some(&report(Hold::None, true)));

@@ -1,4 +1,4 @@
-//! Commands just after a heal, and among nodes whose configurations differ.
+//! Tests of operator commands around partitions, and among nodes whose configurations differ.
 
 use super::world::{World, name, secs};
 use crate::{Answer, Ask, Event, Which};
@@ -7,7 +7,7 @@ use crate::{Answer, Ask, Event, Which};
 fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
     let mut world = World::settled(&["a", "b"]);
     world.partition("b", "a", true);
-    // One verdict is enough: b hears a again before it holds it for dead.
+    // Heal the partition when a has declared b dead, but b has not yet done the same.
     world.until(secs(11), "a takes b for dead", |w| w.told("a", |e| matches!(e, Event::PeerDead { .. })) == 1);
     world.partition("a", "b", false);
     let returned = |w: &World| w.told("a", |e| matches!(e, Event::PeerReturned { .. })) == 1;
@@ -19,7 +19,8 @@ fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
     assert!(matches!(world.answer("a", id), Some(Answer::Done { .. })), "{:?}", world.answer("a", id));
 }
 
-/// The order of preference put d before a, the names a before b and b before d, so nobody went first.
+/// Mixing the order of preference with the order of names would give a cycle (d, a, b, d), in which no node has
+/// priority.
 #[test]
 fn of_four_nodes_with_two_kinds_of_files_that_all_wish_one_goes_first() {
     let mut world = World::new(&["a", "b", "c", "d"]);
@@ -49,4 +50,13 @@ fn standby_is_refused_when_the_peer_does_not_hear_us() {
     let answer = world.answer("a", id);
     assert!(matches!(answer, Some(Answer::Refused { why }) if why.contains("firewall on b")), "{answer:?}");
     assert!(world.serves("a"));
+}
+
+#[test]
+fn answers_call_a_group_by_its_display_name() {
+    let mut world = World::settled(&["a", "b"]);
+    world.node("a").core.as_mut().unwrap().groups[0].settings.label = Some("shop".into());
+    let id = world.ask("a", Ask::Standby { which: Which::All });
+    world.run(secs(3));
+    assert_eq!(world.answer("a", id), Some(&Answer::Done { said: "shop runs on b".into() }));
 }

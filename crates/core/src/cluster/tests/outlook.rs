@@ -1,8 +1,7 @@
-//! A switch that goes silent: whom the world still sees is asked of others on that network, and compared.
+//! Tests of neighbour probes, for a switch port that drops all traffic but keeps its carrier.
 
 use super::world::{LINKS, World, name, secs};
-use crate::output::GroupChange;
-use crate::{Event, Probing};
+use crate::{Event, GroupCause, Probing, StopCause};
 
 fn world(outside: bool) -> World {
     let mut world = World::new(&["a", "b"]);
@@ -11,7 +10,7 @@ fn world(outside: bool) -> World {
     world
 }
 
-/// Beats between the two pass on the serial line only, or in one direction.
+/// Drops the heartbeats on the LAN in the given directions. The serial link keeps working.
 fn lose_network(world: &mut World, directions: &[(&str, &str)]) {
     for (from, to) in directions {
         world.cut.insert((name(from), name(to), LINKS[0]));
@@ -21,7 +20,8 @@ fn lose_network(world: &mut World, directions: &[(&str, &str)]) {
 const BOTH: [(&str, &str); 2] = [("a", "b"), ("b", "a")];
 
 fn moves(world: &World) -> usize {
-    world.told("a", |e| matches!(e, Event::Group { change: GroupChange::Releasing, why, .. } if why.contains("no neighbour on its network")))
+    world
+        .told("a", |e| matches!(e, Event::Group { cause: Some(GroupCause::Stop { cause: StopCause::CutOff, .. }), .. }))
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn nothing_moves_for_any_other_silence() {
             assert!(world.serves("a") && moves(&world) == 0, "{what}, {directions:?}");
             let status = world.status("a");
             let apart = status.nodes.iter().find_map(|node| node.apart.clone()).unwrap();
-            // A router that answers neither counts for nothing.
+            // A router that answers neither node is ignored.
             let silent = if unrouted.len() == 2 { unseen } else { unrouted };
             let answered = |node| !silent.contains(&node);
             assert_eq!((&*apart.link.0, apart.answered), ("eth0", Some((answered("a"), answered("b")))), "{what}");

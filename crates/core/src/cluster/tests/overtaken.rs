@@ -1,4 +1,4 @@
-//! Nodes that were told numbers of each other's future, or began a life again: they find out and step past what is known.
+//! Tests of forged, reused and outdated sequence numbers, from which the nodes must recover.
 
 use super::world::{KEY, LINKS, World, millis, name, secs};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     Sequence, Which,
 };
 
-/// A beat of `from` as it was heard last by `to`, with another number and, if wanted, another claim.
+/// Copies the last heartbeat that `to` received from `from`, with a number `ahead` higher and optionally another claim.
 pub fn forged(world: &World, to: &str, from: &str, ahead: u64, claim: Option<(ClaimState, u64)>) -> Message {
     let peer = &world.core(to).peers[&name(from)];
     let mut beat = peer.life.beat.as_deref().unwrap().clone();
@@ -55,14 +55,14 @@ fn two_that_hear_each_other_need_no_verdict_to_get_past_such_numbers() {
     assert!(world.serves("a"));
 }
 
-/// They refused each other for ever, and both served.
+/// Forged numbers must not make two nodes reject each other for ever, which would be a permanent split brain.
 #[test]
 fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again() {
     for asks in [false, true] {
         let mut world = World::settled(&["a", "b"]);
         world.partition("a", "b", true);
         world.run(secs(30));
-        assert_eq!(world.holders().len(), 2, "nothing asks the wire here");
+        assert_eq!(world.holders().len(), 2, "ARP probes are off in this test");
         each_is_told_of_the_others_future(&mut world, asks);
         world.run(secs(30));
         world.partition("a", "b", false);
@@ -70,15 +70,15 @@ fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again
     }
 }
 
-/// Nobody heard it any more.
+/// A node that reuses a generation must not be rejected for ever.
 #[test]
 fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
-    // Its numbers are below its earlier ones, or above them.
+    // The new sequence numbers are below the earlier ones in the first case, and above them in the second.
     for (chance, life) in [(0, 102), (1 << 20, 101)] {
         let mut world = World::settled(&["a", "b"]);
         world.ask("b", Ask::Shutdown);
         world.run(secs(20));
-        // Its disk went back in time.
+        // The node's disk was restored from a backup.
         let b = world.node("b");
         (b.generation, b.chance) = (b.generation - 1, chance);
         world.boot("b");
@@ -91,7 +91,7 @@ fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
     }
 }
 
-/// It is played recordings only, or its own network is slow.
+/// The restarted node receives no fresh heartbeat, so it cannot learn that it has reused a generation.
 #[test]
 fn it_is_heard_before_it_has_heard_anybody() {
     let mut world = World::settled(&["a", "b"]);
@@ -106,7 +106,7 @@ fn it_is_heard_before_it_has_heard_anybody() {
     assert!(world.serves("a"));
 }
 
-/// The life that had said the higher epoch was over when its hearer let go.
+/// A higher epoch must be remembered after the incarnation that announced it has ended.
 #[test]
 fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
     let mut world = World::settled(&["a", "b"]);
@@ -117,7 +117,7 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
     let rival = forged(&world, "b", "a", 1, Some((ClaimState::Running, 9)));
     hears(&mut world, "b", rival);
     world.until(secs(1), "b gives way", |w| w.here("b") == ClaimState::Idle);
-    // The next life of a hears nothing, so it takes nothing, and says that it knows of no epoch.
+    // After its reboot, a receives nothing, so it starts nothing and announces epoch 0.
     world.cut_from("b", "a");
     world.power_cut("a");
     world.boot("a");
@@ -128,7 +128,7 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
     assert!(epoch > 9, "{epoch}");
 }
 
-/// The node that released the group to us has begun another life, which took it, while we were still busy.
+/// The peer releases the group, restarts and takes it again, all before this node can start it.
 #[test]
 fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
     let mut world = World::settled(&["a", "b"]);
@@ -142,11 +142,11 @@ fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
     hears(&mut world, "b", newer);
     world.input("b", Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Stopped)] });
     assert_eq!(world.here("b"), ClaimState::Want);
-    // The former life goes on after all: somebody else had spoken in its name.
+    // The previous incarnation keeps sending, which shows that the newer one was forged.
     world.until(secs(2), "b starts", |w| w.here("b").is_held());
 }
 
-/// It was said before the other node took us for dead, and took the group back.
+/// Since that release, the peer may have declared this node dead and taken the group back.
 #[test]
 fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() {
     for hears_us in [true, false] {
@@ -161,7 +161,8 @@ fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() 
     }
 }
 
-/// The beat with the wish may still wait before a serial line when a question has come by the network: both would take the group.
+/// A request on the LAN can overtake a `Want` heartbeat on the serial link. Acknowledging the request could let both
+/// nodes start the group.
 #[test]
 fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
     let mut world = World::settled(&["a", "b"]);
@@ -177,8 +178,8 @@ fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
     assert_eq!(named(&world), Sequence(before.0 + 1));
 }
 
-/// The first version names a question like a beat, so that a wish that still waits before the serial line seems to be heard: the
-/// other node had the release before it, and both took the group.
+/// The first version acknowledges requests like heartbeats, so a `Want` still queued on the serial link seems
+/// acknowledged. The peer has only seen the earlier release, so both nodes could start the group.
 #[test]
 fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
     let mut world = World::settled(&["a", "b"]);
@@ -196,8 +197,8 @@ fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
     assert_eq!((world.both, world.serves("a")), (secs(0), true));
 }
 
-/// It had failed there. The other node took it back, and its old word, which said that it had no cable for a moment, was still on its
-/// way.
+/// The start fails on b, and a takes the group back. A delayed heartbeat with the old release must not start it on b
+/// again.
 #[test]
 fn what_was_released_is_taken_once() {
     let mut world = World::settled(&["a", "b"]);

@@ -1,4 +1,4 @@
-//! A power cut that cables tell, and everything else that looks like one.
+//! Tests of power failures that a cable signals, and of faults that look like one.
 
 use super::world::{LINKS, World, millis, name, secs};
 use crate::output::GroupChange;
@@ -6,7 +6,7 @@ use crate::status::Verdict;
 use crate::{Answer, Ask, ClaimState, Event, Failback, FastDead, Input, LinkName, Power, Probing, Pulse, Timing};
 use std::time::Duration;
 
-/// The tutorial: a switch, a null-modem, deadtime 10.
+/// Returns the tutorial's pair: a switch, a null-modem cable and a deadtime of 10 s.
 fn world() -> World {
     let mut world = World::new(&["a", "b"]);
     world.probe = Probing::On;
@@ -37,7 +37,7 @@ fn deaths(world: &World) -> usize {
     world.told("b", |e| matches!(e, Event::PeerDead { .. }))
 }
 
-/// Its card was reset, and the network behind it was slow: it took what ran on.
+/// A reset of the local network adapter drops all carriers, which must not be mistaken for a power failure of the peer.
 #[test]
 fn who_has_lost_all_its_own_cables_takes_nobody_for_powerless() {
     let mut world = World::new(&["a", "b"]);
@@ -59,7 +59,7 @@ fn who_has_lost_all_its_own_cables_takes_nobody_for_powerless() {
     assert_eq!(deaths(&world), 0, "before deadtime");
 }
 
-/// Both have just been switched on.
+/// Returns a pair that has just booted.
 fn first_day() -> World {
     let mut world = World::new(&["a", "b"]);
     world.probe = Probing::On;
@@ -69,7 +69,7 @@ fn first_day() -> World {
     world
 }
 
-/// Its contact is lost several times before anybody is heard there.
+/// The cable's signal flaps before any heartbeat has arrived on it.
 #[test]
 fn a_bad_contact_tells_nothing_on_the_first_day_either() {
     let mut world = first_day();
@@ -84,7 +84,7 @@ fn a_bad_contact_tells_nothing_on_the_first_day_either() {
     assert_eq!(deaths(&world), 0, "it is silence that tells");
 }
 
-/// The machine answers each time, until the network is slow for a moment.
+/// With a flapping cable, one slow probe would eventually be mistaken for a power failure.
 #[test]
 fn a_contact_that_comes_and_goes_tells_nothing_before_it_has_held_for_a_while() {
     let timing = Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap();
@@ -110,7 +110,7 @@ fn with_the_fastest_beats_nobody_waits_for_the_answer() {
     assert!(took < millis(70), "{took:?}");
 }
 
-/// A network takes a moment, and a cable tells at once.
+/// The signal drops instantly, so the peer's last heartbeat can arrive after it.
 #[test]
 fn a_last_word_that_was_on_its_way_does_not_hide_the_power_cut() {
     let mut world = world();
@@ -120,7 +120,8 @@ fn a_last_word_that_was_on_its_way_does_not_hide_the_power_cut() {
     assert!(took < millis(260), "{took:?}");
 }
 
-/// All cables of a living machine were out for a moment, and the first start came to nothing.
+/// The peer may only have been unplugged briefly. Once its signal is back, the retry of a failed start waits for
+/// deadtime.
 #[test]
 fn once_the_cable_is_live_again_only_the_whole_silence_tells() {
     let mut world = world();
@@ -191,7 +192,7 @@ fn the_status_says_which_cables_report_power() {
     assert!(matches!(world.answer("b", id), Some(Answer::Status(status)) if status.media[1].proven));
 }
 
-/// A node that stood still and wakes lets go at the first beat that it hears.
+/// A stalled node that resumes releases the group at the first heartbeat that it receives.
 #[test]
 fn who_took_over_from_silence_speaks_often() {
     let mut world = world();
@@ -203,7 +204,7 @@ fn who_took_over_from_silence_speaks_often() {
     assert!((5..=12).contains(&said), "{said} beats in a second");
 }
 
-/// A null-modem and an Ethernet cable from machine to machine lose what they tell in the same moment.
+/// A null-modem cable and a direct Ethernet cable lose their signals at the same time.
 #[test]
 fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_questions() {
     let mut world = World::new(&["a", "b"]);
@@ -218,20 +219,20 @@ fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_questions() {
     assert_eq!(world.examinations - before, 1);
 }
 
-/// A frozen machine keeps its cables alive. It lets go at the first beat that it hears.
+/// A frozen host keeps its signals up. On resuming, it releases the group at the first heartbeat that it receives.
 #[test]
 fn who_wakes_after_its_group_was_taken_hears_of_it_at_once() {
     let mut world = world();
     world.stop_process("a", secs(60));
     let slept = world.until(secs(15), "b took it", |w| w.here("b") == ClaimState::Running);
     world.run(secs(60) - slept - millis(1));
-    // What came while all of the machine stood still came to nobody.
+    // Frames that arrived while the whole host was frozen are lost.
     world.node("a").inbox.clear();
     let both = world.until(secs(3), "one of them serves", |w| w.serves("a") != w.serves("b"));
     assert!(both < millis(300), "{both:?}");
 }
 
-/// Switches limit ARP, and the machine may lose its power a moment after its cable went dark.
+/// Switches rate-limit ARP, and the budget is needed if the peer loses power just after the cable has failed.
 #[test]
 fn a_dark_cable_to_a_living_peer_costs_no_arp_frame() {
     let mut world = World::new(&["a", "b"]);

@@ -1,4 +1,5 @@
-//! Evidence that no random run pins down: a quorum that has not been established, and the limit on repeated fencing.
+//! Tests of two readiness checks that random runs do not cover: a quorum that is not established yet, and the limit on
+//! repeated fencing.
 
 use super::world::{World, name, secs};
 use crate::readiness::Health;

@@ -1,8 +1,7 @@
-//! Ping nodes: a difference that lasts moves a group, nothing else does, and nothing goes to and fro.
+//! Tests of ping nodes: only a lasting difference moves a group, and the group does not flap.
 
 use super::world::{World, millis, name, ping, secs};
-use crate::output::GroupChange;
-use crate::{Event, Failback, Input, Timing};
+use crate::{Event, Failback, GroupCause, Input, StopCause, Timing};
 use std::time::Duration;
 
 fn world(failback: Failback, pings: u8) -> World {
@@ -16,7 +15,7 @@ fn world(failback: Failback, pings: u8) -> World {
     world
 }
 
-/// As heart does it: with each beat, every host that answers is heard.
+/// Advances the time, and delivers a reply from each reachable ping node once per keepalive.
 fn pinging(world: &mut World, span: Duration) {
     let end = world.now + span;
     while world.now < end {
@@ -46,7 +45,9 @@ fn moves(world: &World) -> u32 {
 }
 
 fn gives(world: &World, text: &str) -> usize {
-    let gives = |e: &Event| matches!(e, Event::Group { change: GroupChange::Releasing, why, .. } if why.contains("answer this node"));
+    let gives = |e: &Event| {
+        matches!(e, Event::Group { cause: Some(GroupCause::Stop { cause: StopCause::FewerPings, .. }), .. })
+    };
     world.told(text, gives)
 }
 
@@ -60,7 +61,7 @@ fn a_ping_node_that_flaps_for_one_side_moves_it_ever_more_rarely() {
             world.unanswered.clear();
             pinging(&mut world, secs(30));
         }
-        // Two hours.
+        // The ping node has flapped for two hours.
         assert!((2..=8).contains(&moves(&world)), "{failback:?}: {} starts", moves(&world));
         assert_eq!(world.both, millis(0));
     }
@@ -95,13 +96,13 @@ fn before_ping_nodes_had_the_time_to_answer_nothing_is_known_of_them() {
     world.power_cut("b");
     pinging(&mut world, secs(20));
     world.boot("b");
-    // Its first beats, in which none has answered yet.
+    // b sends its first heartbeats before any ping node has answered.
     world.run(millis(500));
     let reached = |node: &str| world.core(node).pings.count();
     assert_eq!((reached("a"), reached("b")), (Some(2), None));
 }
 
-/// A host died for both; one of them knew it a beat before the other, and then neither ran for a while.
+/// A ping node dies. One node notices that a keepalive before the other, and then both stall.
 #[test]
 fn a_difference_from_before_a_stall_must_last_anew() {
     let mut world = world(Failback::On, 1);

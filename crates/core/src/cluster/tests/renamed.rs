@@ -1,10 +1,10 @@
-//! A changed haresources has reached one node: the same addresses have another name there, and nobody takes them twice.
+//! Tests in which a group is renamed in the haresources of one node only. Its addresses must not come up twice.
 
 use super::world::{World, millis, name, secs};
 use crate::output::GroupChange;
 use crate::{Ask, Event, Failback, Probing, Timing, Which};
 
-/// a serves, and is started anew with another first word in its line.
+/// Returns a cluster whose active node a has restarted with a different key for the group.
 fn renamed(probe: Probing, nodes: &[&str]) -> World {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
     let mut world = World::with(nodes, timing, Failback::On);
@@ -27,7 +27,7 @@ fn refused(world: &World, node: &str, word: &str) -> usize {
 
 #[test]
 fn what_a_living_node_has_under_another_name_is_not_taken() {
-    for (probe, word) in [(Probing::On, "answers for 192.0.2.36"), (Probing::Off, "not in haresources here")] {
+    for (probe, word) in [(Probing::On, "answers for 192.0.2.36"), (Probing::Off, "not in this node's haresources")] {
         for nodes in [&["a", "b"][..], &["a", "b", "c"]] {
             let mut world = renamed(probe, nodes);
             world.run(secs(300));

@@ -1,10 +1,10 @@
-//! A daemon is restarted by plan: the others wait, nothing moves, and what never comes back is taken after its time.
+//! Tests of a planned daemon restart: the peers wait, and take over only if the daemon does not come back in time.
 
 use super::world::{KEY, World, millis, name, secs};
 use crate::{Answer, Ask, AskId, Body, Event, GroupId, Input, LinkName, Message, Probing, Sequence};
 use std::sync::Arc;
 
-/// Both up, a serving, and nobody asks the wire: only the word keeps b from taking.
+/// Returns a pair without ARP probes, so that only the restart announcement keeps b from taking over.
 fn world() -> World {
     world_with(Probing::Off)
 }
@@ -37,7 +37,7 @@ fn restarting(world: &World, back: bool) -> usize {
     world.told("b", |e| matches!(e, Event::PeerRestarting { within_ms, .. } if within_ms.is_none() == back))
 }
 
-/// A beat of a, as b hears it, with that word.
+/// Builds a heartbeat of a that announces a restart.
 fn word(world: &World, within_ms: u32, number: u64) -> Message {
     let core = world.core("a");
     let mut beat = core.beat();
@@ -62,7 +62,7 @@ fn whatever_is_said_nobody_is_waited_for_longer_than_a_minute() {
     assert!(taken >= secs(59), "{taken:?}");
 }
 
-/// A recording of the word, played to a node that has just been started.
+/// A restart announcement is replayed to a node that has just started.
 #[test]
 fn who_has_not_shown_that_it_hears_us_is_not_waited_for() {
     let mut world = world();
@@ -97,7 +97,7 @@ fn an_earlier_version_is_not_relied_on() {
     let mut world = world();
     world.earlier.insert(name("b"));
     let id = restart(&mut world, None);
-    refused(&mut world, id, "it runs an earlier version");
+    refused(&mut world, id, "it runs an older version");
     world.run(secs(60));
     assert!(world.serves("a"));
 }
@@ -111,11 +111,11 @@ fn what_is_under_way_and_what_is_too_long_is_refused() {
     }
     let id = restart(&mut world, None);
     let second = restart(&mut world, None);
-    assert!(matches!(world.answer("a", second), Some(Answer::Refused { why }) if why.contains("under way already")));
+    assert!(matches!(world.answer("a", second), Some(Answer::Refused { why }) if why.contains("already in progress")));
     assert!(world.answer("a", id).is_none());
-    // Something fails before b has answered.
+    // A resource fails before b has confirmed the restart.
     world.input("a", Input::ResourceFailed { group: GroupId::of_key(KEY), why: "apache2 has ended".into() });
-    refused(&mut world, id, "something is under way with");
+    refused(&mut world, id, "is being started, stopped");
     world.ask("a", Ask::Shutdown);
     let id = restart(&mut world, None);
     assert!(matches!(world.answer("a", id), Some(Answer::Refused { why }) if why.contains("shutting down")));

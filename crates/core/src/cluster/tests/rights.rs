@@ -1,4 +1,4 @@
-//! Until when the addresses of a group are this node's.
+//! Tests of when a stopping group loses its service addresses.
 
 use super::world::{World, name, secs};
 use crate::{Ask, Input, Which};
@@ -7,7 +7,7 @@ fn keeps_addresses(world: &World) -> bool {
     world.nodes[&name("a")].core.as_ref().is_some_and(|core| core.entitled().next().is_some())
 }
 
-/// a has begun to stop its group for b, which takes longer than this.
+/// Returns a pair in the middle of a switchover: a is still stopping the group.
 fn stopping() -> World {
     let mut world = World::settled(&["a", "b"]);
     world.ask("a", Ask::Standby { which: Which::All });
@@ -33,7 +33,7 @@ fn who_did_not_run_for_a_lifetime_in_a_planned_stop_has_lost_the_addresses() {
     world.until(secs(2), "b serves", |w| w.serves("b"));
 }
 
-/// Nobody reaches them there, and the other node may take them while a slow service still stops.
+/// Without carrier the addresses are useless, and the peer may take them while a slow service is still stopping.
 #[test]
 fn without_a_cable_the_addresses_go_first_whenever_it_was_pulled() {
     for mut world in [World::settled(&["a", "b"]), stopping()] {

@@ -1,4 +1,4 @@
-//! Services that fail while they run: restarted here, then moved, then left and tried again with growing pauses.
+//! Tests of failing services: local restarts, then failover, then retries with growing delays.
 
 use super::overtaken::forged;
 use super::world::{KEY, LINKS, World, millis, name, secs};
@@ -16,7 +16,7 @@ fn changes(world: &World, node: &str, wanted: GroupChange) -> usize {
     world.told(node, |e| matches!(e, Event::Group { change, .. } if *change == wanted))
 }
 
-/// Lets the service fail on the node as soon as it runs there, until it does not run there any more.
+/// Fails the service after each restart, until the node gives the group up.
 fn dies_as_long_as_it_runs_on(world: &mut World, node: &str) {
     for _ in 0..20 {
         if world.here(node) == ClaimState::Running {
@@ -44,7 +44,7 @@ fn a_service_that_dies_is_started_again_where_it_is() {
     let mut world = World::settled(&["a", "b"]);
     fails(&mut world, "a");
     assert_eq!(world.here("a"), ClaimState::Starting);
-    // What is reported meanwhile is mended by the same start.
+    // A failure reported during the restart causes no second restart.
     fails(&mut world, "a");
     let took = world.until(secs(1), "a serves", |w| w.here("a") == ClaimState::Running);
     assert!(took <= millis(50), "{took:?}");
@@ -55,7 +55,7 @@ fn a_service_that_dies_is_started_again_where_it_is() {
     assert_eq!(world.nodes[&name("a")].stops + world.nodes[&name("b")].starts, 0);
 }
 
-/// The service fails after `ran`, on any node. Gives the moments of the failures.
+/// Fails the service on any node after it has run for `ran`. Returns the times of the failures.
 fn fails_wherever_it_runs(world: &mut World, nodes: &[&'static str], ran: Duration, span: Duration) -> Vec<Moment> {
     let mut failed = Vec::new();
     let end = world.now + span;
@@ -82,7 +82,7 @@ fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_t
     assert!(failed.len() < 1000, "and patient later: {}", failed.len());
     let tries = ["a", "b"].map(|node| world.nodes[&name(node)].starts);
     assert!(tries[0].abs_diff(tries[1]) < 20, "each has its turn: {tries:?}");
-    // Mended, it is served at the next attempt, without anybody's help, and stays there.
+    // Once the fault is gone, the next attempt succeeds without an operator, and the group stays there.
     world.until(secs(11), "somebody serves", |w| w.serves("a") || w.serves("b"));
     let tries = ["a", "b"].map(|node| world.nodes[&name(node)].starts);
     world.run(secs(500));
@@ -90,7 +90,7 @@ fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_t
     assert_eq!(world.both, Duration::ZERO);
 }
 
-/// It slept, and the other node has said much since: its last known word is that the group had failed there too.
+/// The peer's last accepted claim says that the group failed there too, but a newer heartbeat is still deferred.
 #[test]
 fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_yet() {
     let mut world = World::settled(&["a", "b"]);
@@ -116,7 +116,7 @@ fn a_failure_of_what_does_not_run_here_changes_nothing() {
     assert_eq!(world.nodes[&name("b")].starts + world.nodes[&name("b")].stops, 0);
 }
 
-/// Nobody knows how far it got.
+/// A cancelled start may have started some of the resources.
 #[test]
 fn what_a_start_that_was_given_up_has_left_is_stopped_before_anybody_else_starts_it() {
     let mut world = World::new(&["a", "b"]);

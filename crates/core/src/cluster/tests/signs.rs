@@ -1,16 +1,18 @@
-//! What a closed port, a lost carrier and an address that has expired shorten, and that none of them decides anything.
+//! Tests of the signs that speed up failure detection: a closed port, a lost carrier and an expired address. None is
+//! enough by itself.
 
 use super::world::{LINKS, World, millis, name, secs};
 use crate::status::{Named, NodeStatus, Verdict};
 use crate::{Event, Failback, FastDead, Input, LinkName, Observed, Probing, Pulse, Timing, Wire};
 use std::time::Duration;
 
-/// The tutorial's times; nothing is known of anybody's silences, so only a sure sign can be early.
+/// Returns a pair with the tutorial's timers and no gap statistics, so that only a definite sign can shorten the
+/// timeout.
 fn world() -> World {
     with_clients_on("eth0")
 }
 
-/// The other interface is a cable from one machine to the other.
+/// Returns a pair with its service address on `interface`. Any other interface is a direct cable between the nodes.
 fn with_clients_on(interface: &'static str) -> World {
     let mut world = World::new(&["a", "b"]);
     (world.probe, world.service) = (Probing::On, interface);
@@ -18,7 +20,7 @@ fn with_clients_on(interface: &'static str) -> World {
     world
 }
 
-/// The machine of a refuses what b sends, for `span`.
+/// Makes the host of a report its heartbeat port as closed, for `span`.
 fn refuse(world: &mut World, span: Duration) {
     for _ in 0..span.as_millis() / 20 {
         world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
@@ -93,14 +95,14 @@ fn a_cable_that_goes_dead_with_the_peer_still_counts_as_one_of_two() {
 
 #[test]
 fn whoever_was_heard_on_a_cable_without_carrier_is_asked_at_once() {
-    // Where clients come in the other medium has a release to carry.
+    // Carrier loss on the service network causes no requests, because the remaining link must carry the release.
     for (interface, asks) in [("eth1", true), ("eth0", false)] {
         let mut world = with_clients_on(interface);
         world.power_cut("a");
         let before = world.said("b").len();
         world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
         world.run(millis(150));
-        // One beat because of the carrier; the rest are questions, well before a beat is late.
+        // One message is the heartbeat for the carrier change. The rest are liveness requests.
         let said = world.said("b").len() - before;
         assert_eq!(said > 4, asks, "{interface}: {said}");
     }
@@ -163,12 +165,12 @@ fn a_cable_that_flaps_has_a_living_peer_asked_once_a_keepalive() {
         world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: turn % 2 == 1 });
         world.run(millis(10));
     }
-    // Each change is news, and said in a beat; the rest are questions.
+    // Each of the 1,000 changes causes one heartbeat. The rest are liveness requests.
     let asked = world.said("b").len() - before - 1000;
     assert!(asked < 40, "{asked} questions in 10 s");
 }
 
-/// After how long b takes the daemon of a for dead, which hangs. The right to an address ends after a second here.
+/// Returns how long b takes to declare the hung daemon of a dead. Addresses expire after one second in this test.
 fn hangs(change: impl FnOnce(&mut World)) -> Duration {
     let mut world =
         World::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);

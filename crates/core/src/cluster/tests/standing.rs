@@ -1,4 +1,4 @@
-//! A peer that is heard and cannot be believed, or does not hear us: named, alive, and not taken from.
+//! Tests of a peer whose frames are rejected, or that does not receive ours. It is reported, and presumed to be alive.
 
 use super::world::{LINKS, World, millis, name, secs};
 use crate::status::{Named, NodeStatus};
@@ -48,7 +48,7 @@ fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
     world.run(secs(590));
     assert!(world.holders().is_empty());
     world.power_cut("b");
-    // Somebody goes on in its name.
+    // Another host keeps sending frames in the name of b.
     for _ in 0..60 {
         let (link, node) = (LinkName(LINKS[0].into()), name("b"));
         world.input("a", Input::Refused { link, node, why: Refusal::Key, placed: false });
@@ -57,7 +57,7 @@ fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
     assert!(world.serves("a"));
 }
 
-/// Its first beat has reached nobody yet, or the answer is still to come.
+/// Right after a start, the peer has had no time to acknowledge our first heartbeat.
 #[test]
 fn a_node_that_has_just_begun_calls_nobody_deaf() {
     let mut world = World::settled(&["a", "b"]);

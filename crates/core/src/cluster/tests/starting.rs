@@ -1,11 +1,11 @@
-//! Starts: together, alone, again, with lost state.
+//! Tests of node starts: together, alone, repeated, and with lost state.
 
 use super::world::{LINKS, World, millis, name, secs};
 use crate::{Body, ClaimState, Event, Input, LinkName, Message, NodeState, Sequence};
 
 #[test]
 fn a_home_that_crashes_when_its_group_is_due_waits_as_long_again() {
-    // One frame of the new life had been heard, which proves no life, when the old one had been there for long enough.
+    // The failback delay may expire when only one frame of the new incarnation has arrived, too few to accept it.
     for moment in (8_000..9_950).step_by(50) {
         let mut world = World::settled(&["a", "b"]);
         world.power_cut("a");
@@ -28,7 +28,7 @@ fn two_nodes_that_both_lost_their_lives_find_each_other() {
     }
     world.run(secs(30));
     for node in ["a", "b"] {
-        // How far the other one was heard was kept; its own number was not.
+        // The node has kept its peer's sequence number, but lost its own generation.
         world.node(node).generation = 3;
     }
     world.both = secs(0);
@@ -42,7 +42,7 @@ fn two_nodes_that_both_lost_their_lives_find_each_other() {
 
 #[test]
 fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_beat_or_two_only() {
-    // Somebody who has the key spoke in its name.
+    // An attacker who has the key sends a heartbeat in the name of a.
     let mut world = World::settled(&["a", "b"]);
     world.partition("a", "b", true);
     world.until(secs(12), "b serves too", |w| w.here("b") == ClaimState::Running);
@@ -91,7 +91,7 @@ fn a_later_life_is_told_to_every_new_hands() {
     world.boot("b");
     world
         .until(secs(5), "b has stepped past it", |w| w.told("b", |e| matches!(e, Event::GenerationRaised { .. })) == 1);
-    // Hands died before it wrote.
+    // The hands process dies before it has persisted the generation.
     world.node("b").remembered = 0;
     world.input("b", crate::Input::HandsDown);
     world.input("b", crate::Input::HandsUp { found: vec![] });
@@ -128,7 +128,8 @@ fn beats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
     assert!(beats.iter().filter(|at| (7_000..8_000).contains(*at)).count() <= 3, "a burst after waking: {beats:?}");
 }
 
-/// Frames that change places within a millisecond may bring the wish after the answer that it waits for.
+/// With reordered frames, a `Want` can arrive after the heartbeat that should acknowledge it, so each one needs a
+/// reply.
 #[test]
 fn whoever_goes_on_wishing_is_answered_at_the_pace_of_its_wishes() {
     let mut world = World::settled(&["a", "b", "c"]);
@@ -151,8 +152,7 @@ fn whoever_goes_on_wishing_is_answered_at_the_pace_of_its_wishes() {
     }
 }
 
-/// A peer that hears a node and is not heard may take its silence for its death. What it said before that comes late over a slow
-/// line, or is played by somebody.
+/// Since an old acknowledgement, the peer may have declared this node dead. Such a message can be delayed or replayed.
 #[test]
 fn an_old_word_that_the_wish_was_heard_allows_no_start() {
     let mut world = World::new(&["a", "b"]);

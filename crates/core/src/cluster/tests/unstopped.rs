@@ -1,4 +1,4 @@
-//! What a node could not stop: nobody takes it, until nothing is left of it or a person vouches for that.
+//! Tests of a group that failed to stop: it is blocked until its resources have exited.
 
 use super::world::{KEY, World, secs};
 use crate::{Ask, ClaimState, GroupId, Input};

@@ -1,4 +1,4 @@
-//! Warm services: they run on both nodes, only the address moves, and who lacks them is not to take it.
+//! Tests of warm services: they run on both nodes, and a node without them cannot take the group.
 
 use super::world::{KEY, World, name, secs};
 use crate::output::GroupChange;
@@ -67,7 +67,7 @@ fn what_failed_during_a_maintenance_and_was_given_up_there_is_not_ready() {
     for lapses_first in [true, false] {
         let mut world = warm_pair();
         world.ask("a", Ask::Maintain { groups: vec![], for_ms: Some(60_000), why: String::new() });
-        // So near its end the addresses expire all the same.
+        // This close to the end of the maintenance, the addresses can expire.
         world.run(secs(59));
         if lapses_first {
             world.input("a", Input::Lapsed);

@@ -1,4 +1,4 @@
-//! Silence and the wire: the address is probed before silence counts, which costs a true takeover nothing.
+//! Tests of the ARP probes that precede a failover. They must not delay it when the peer is really dead.
 
 use super::world::{World, millis, name, secs};
 use crate::output::GroupChange;
@@ -32,7 +32,7 @@ fn a_dead_owner_is_replaced_as_fast_as_without_the_question() {
         assert_eq!(world.probes, asked, "once before the verdict, and once beside it");
         let why = world.told("b", |e| {
             matches!(e, Event::Group { change: GroupChange::Acquiring, why, .. }
-                if why.ends_with("no machine answers for the address"))
+                if why.ends_with("no host answers for the service address"))
         });
         assert_eq!(why, usize::from(probe != Probing::Off));
     }
@@ -47,8 +47,8 @@ fn nothing_is_taken_while_a_machine_answers_and_at_once_when_it_falls_silent() {
         world.partition("a", "b", true);
         world.run(secs(310));
         assert_eq!(world.holders(), ["a"], "five minutes");
-        assert_eq!(refusals(&world, "peer daemon silent, service alive"), usize::from(serves));
-        assert_eq!(refusals(&world, "address alive but not the service"), usize::from(!serves));
+        assert_eq!(refusals(&world, "(the service responds)"), usize::from(serves));
+        assert_eq!(refusals(&world, "(the service does not respond)"), usize::from(!serves));
         assert!(world.probes < 400, "{}: about one a second", world.probes);
         world.power_cut("a");
         world.wire = Some(Wire::Silent);
@@ -59,7 +59,7 @@ fn nothing_is_taken_while_a_machine_answers_and_at_once_when_it_falls_silent() {
 
 #[test]
 fn one_silent_round_after_an_answer_is_no_silence() {
-    // The network was slow for half a second.
+    // Each unanswered round simulates a network that is slow for half a second.
     let mut world = world(Probing::On);
     world.wire = Some(answered(true));
     world.partition("a", "b", true);

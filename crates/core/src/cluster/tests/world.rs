@@ -1,4 +1,4 @@
-//! The world of the tests: nodes, a delay per message, jobs that take time, and a clock that jumps.
+//! A simulated cluster for tests, with message delays, jobs that take time, and a virtual clock.
 
 mod outputs;
 mod passing;
@@ -19,7 +19,7 @@ pub fn name(text: &str) -> NodeName {
     NodeName::new(text).unwrap()
 }
 
-/// A ping node.
+/// Returns the name of a ping node.
 pub fn ping(number: u8) -> NodeName {
     name(&format!("192.0.2.{}", 200 + number))
 }
@@ -36,44 +36,44 @@ pub fn millis(ms: u64) -> Duration {
 pub struct Node {
     pub core: Option<Cluster>,
     pub generation: u64,
-    /// What it draws at its next start.
+    /// The random seed for the sequence numbers of the next start.
     pub chance: u32,
     pub remembered: u64,
-    /// The peers' numbers on its disk.
+    /// The persisted sequence number of each peer.
     pub peers: BTreeMap<NodeName, (Generation, Sequence)>,
-    /// What they could not stop, by its disk.
+    /// The persisted groups that each peer failed to stop.
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
-    /// What it wants kept of a maintenance, and since when.
+    /// The persisted maintenance record, and the time at which it was written.
     pub paused: Option<(Moment, crate::Pause)>,
-    /// What it wants kept of the peers' silences.
+    /// The heartbeat gap statistics that the core has asked to persist.
     pub gaps: Vec<(NodeName, crate::Observed)>,
     pub events: Vec<(Moment, Event)>,
     pub answers: Vec<(AskId, Answer)>,
-    /// The interfaces on which its hands looks who is there.
+    /// The interfaces on which neighbours are being probed.
     pub looks: Vec<String>,
-    /// What of the group really runs, apart from what the core believes.
+    /// Whether the group really runs, regardless of what the core believes.
     pub runs: bool,
-    /// Its warm service runs.
+    /// Whether the warm service is running.
     pub warm: bool,
     pub warmed: u32,
-    /// What its hands is doing.
+    /// The job in progress.
     pub job: Option<crate::JobId>,
     pub carrier: bool,
-    /// Starts fail here.
+    /// Makes every start on this node fail.
     pub broken: bool,
-    /// Stops fail here.
+    /// Makes every stop on this node fail.
     pub stuck: bool,
-    /// What hands finds running at a start lasts for this many seconds.
+    /// The remaining address lifetime, in seconds, that the inspection at the next start finds.
     pub lasts: Option<u32>,
-    /// It ended by a planned restart, and its addresses go away then.
+    /// After a planned restart, the time at which the addresses expire.
     pub left_until: Option<Moment>,
-    /// The process does not run until then.
+    /// The end of the current stall.
     pub stopped_until: Option<Moment>,
     pub inbox: Vec<Input>,
     pub said: Vec<Moment>,
     pub starts: u32,
     pub stops: u32,
-    /// Its last stop takes the addresses off before anything else.
+    /// Whether the last stop job removes the addresses first.
     pub addresses_first: bool,
     wake: Moment,
     next_ask: u64,
@@ -87,7 +87,7 @@ enum Happening {
     Looked { by: NodeName },
 }
 
-/// What a node's files say: the order of preference, and their digest.
+/// Maps a node's name to its order of preference and its configuration digest.
 pub type Files = fn(&str) -> ([&'static str; 4], u32);
 
 pub struct World {
@@ -95,50 +95,51 @@ pub struct World {
     pub nodes: BTreeMap<NodeName, Node>,
     pub failback: Failback,
     pub timing: Timing,
-    /// (from, to, link) that carry nothing.
+    /// The paths (from, to, link) that drop all messages.
     pub cut: BTreeSet<(NodeName, NodeName, &'static str)>,
     /// The links of all nodes.
     pub links: [&'static str; 2],
-    /// A link that carries no beats, only everything else.
+    /// A link that drops heartbeats but passes all other messages.
     pub beatless: Option<&'static str>,
-    /// The files of each node name the other one as home.
+    /// Each node's configuration names the other one as the home node.
     pub crosswise: bool,
     /// The group has a warm service.
     pub warm: bool,
-    /// It follows a leader.
+    /// The group follows a leader.
     pub follows: bool,
-    /// Files of two kinds: the order of preference and the digest that a node has of them.
+    /// Gives the nodes different configurations.
     pub files: Option<Files>,
     pub announced: u32,
     /// The interface of the service address.
     pub service: &'static str,
-    /// Whether the wire is asked, and what it says; nothing: hands gives no answer.
+    /// The ARP probe mode. `wire` is the result of each probe; with `None`, no result ever arrives.
     pub probe: Probing,
     pub wire: Option<Wire>,
     pub probes: u32,
-    /// What comes of asking whether a machine is there.
+    /// The result of each host probe.
     pub pulse: Pulse,
     pub examinations: u32,
-    /// Neighbours are asked; which nodes the router does not answer, and which the other neighbour does not.
+    /// Enables neighbour probes. The router ignores the nodes in `unrouted`, and the other neighbour those in `unseen`.
     pub outside: bool,
-    /// Two machines with the group would damage its data.
+    /// The group has data that two active nodes would corrupt.
     pub once: bool,
     pub unrouted: BTreeSet<NodeName>,
     pub unseen: BTreeSet<NodeName>,
-    /// Nodes whose key is another one than that of the others; whether their places are known.
+    /// The nodes that use a different key. `placed` says whether their frames come from a known address.
     pub wrong_key: BTreeSet<NodeName>,
     pub placed: bool,
-    /// Nodes that run a program from before planned restarts.
+    /// The nodes that emulate a version without planned restarts.
     pub earlier: BTreeSet<NodeName>,
-    /// Nodes in whose files the line of the group begins with another word. If there are any, the wire answers as things are.
+    /// The nodes on which the group has a different key. If there are any, ARP probes reflect where the group really
+    /// runs.
     pub renamed: BTreeSet<NodeName>,
-    /// Ping nodes, by number; and which nodes are not answered by which.
+    /// The number of ping nodes. `unanswered` lists the pairs of node and ping node that get no reply.
     pub pings: u8,
     pub unanswered: BTreeSet<(NodeName, u8)>,
-    /// Longest time with two holders, and total.
+    /// The total time for which more than one node ran the group.
     pub both: Duration,
     pub nobody: Duration,
-    /// Thousandths of messages lost, by a small generator.
+    /// The rate of random message loss, in thousandths.
     pub loss: u64,
     seed: u64,
     queue: BTreeMap<(Moment, u64), Happening>,
@@ -212,7 +213,7 @@ impl World {
         if self.renamed.contains(me) { "192.0.2.36" } else { KEY }
     }
 
-    /// The order of the test's names is the order of preference: a is home.
+    /// Returns a node's settings. Nodes are preferred in the order of their names, so a is the home node.
     pub fn settings(&self, me: &NodeName) -> Settings {
         let nodes: Vec<NodeName> = self.nodes.keys().cloned().collect();
         let mut preferred = nodes.clone();
@@ -233,6 +234,7 @@ impl World {
             groups: vec![GroupSettings {
                 id: GroupId::of_key(self.key(me)),
                 key: self.key(me).to_owned(),
+                label: None,
                 nodes: preferred,
                 interfaces: vec![self.service.to_owned()],
                 probe: self.probe,
@@ -289,7 +291,7 @@ impl World {
         self.input(text, Input::HandsUp { found: vec![(GroupId::of_key(self.key(&me)), found)] });
     }
 
-    /// Heart and hands are killed at once; what runs goes on running for this many seconds, if it expires.
+    /// Kills both daemon processes. The group keeps running, and its addresses last for `lasts` seconds.
     pub fn kill(&mut self, text: &str, lasts: Option<u32>) {
         let node = self.nodes.get_mut(&name(text)).unwrap();
         (node.core, node.lasts) = (None, lasts);

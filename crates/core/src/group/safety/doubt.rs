@@ -1,5 +1,4 @@
-//! Why it is not, or not yet, safe to take a group, and how that is said.
-//! Not here: when it holds (safety.rs).
+//! The reasons why it is not safe to start a group, and their messages.
 
 use super::ground::{cure, unread};
 use crate::command::Command::{Cleanup, Reload, Takeover, TakeoverNow};
@@ -7,71 +6,72 @@ use crate::input::Refusal;
 use crate::names::NodeName;
 use std::fmt;
 
-/// The only way past a peer that is known to be alive.
-const FORCE: &str = "to force a failover, switch it off";
+/// The advice for a peer that is known to be alive: no command overrides it.
+const FORCE: &str = "to force a failover, power off";
 
-/// Why it is not (yet) safe. `Display` is for the decision record.
+/// The reason why a group may not be started yet. `Display` gives the message for the log and `status`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Doubt {
-    /// It holds the group, or is about to.
+    /// The peer is starting, running or stopping the group.
     Held { by: NodeName },
-    /// A stop failed there; something may still run.
+    /// A stop failed on the peer, so resources may still be running there.
     Blocked { on: NodeName, alive: bool },
-    /// It has not confirmed our wish yet; no reason to speak of.
+    /// The peer has not acknowledged our `Want` claim yet.
     NotConfirmed { by: NodeName },
-    /// Its wish goes first.
+    /// The peer also wants the group, and has priority.
     WishedBy { by: NodeName },
-    /// Never heard, and initdead is not over.
+    /// The peer has never sent a heartbeat, and initdead has not expired.
     NotYetHeard { node: NodeName },
-    /// It is alive and speaks no claims, and with more than two nodes the old protocol says too little.
+    /// The peer is a legacy Heartbeat, whose protocol is not sufficient for more than two nodes.
     SpeaksNoClaims { node: NodeName },
-    /// It is alive, speaks the old protocol, and this group is not ours by it.
+    /// The legacy peer has not assigned the group to this node.
     NotAgreed { with: NodeName },
-    /// Gone or generous as far as we know, but we did not run for a while, and it may have taken the group meanwhile.
+    /// This node stalled, and the peer may have taken the group in the meantime.
     NotHeardSinceStall { of: NodeName },
-    /// Without power by what its cables say. Two machines would damage the data of this, so it waits for the silence too.
+    /// The peer seems to have lost power, but the group has data that two writers would corrupt, so it waits for
+    /// deadtime.
     TakenOnce { silent: NodeName },
-    /// Silent, and we might be the isolated one.
+    /// The peer is silent, but this node may be the isolated one.
     Isolated { silent: NodeName },
-    /// Silent, and so were all neighbours since this node regained its carrier.
+    /// The peer and all neighbours have been silent since this node regained its carrier.
     PortBlocked { silent: NodeName },
-    /// Silent, and its addresses may have stayed during a maintenance that has just ended: its dead time counts from there.
+    /// Maintenance may have kept the addresses up on the silent peer. Deadtime counts from the end of the maintenance.
     JustMaintained { silent: NodeName },
-    /// Silent since a maintenance that was ended before its time: nobody could be asked whether its addresses are still there.
+    /// The silent peer missed the early end of a maintenance, and no ARP probe shows that its addresses are gone.
     MayHaveStayed { silent: NodeName },
-    /// Silent, and a link of ours works again since a moment ago: a peer on it was not heard yet.
+    /// A link has just come back up, and the peer's heartbeats may still arrive on it.
     JustReconnected { silent: NodeName },
-    /// Silent, and with more than two nodes silence alone proves nothing.
+    /// The peer is silent, and more than two nodes need a quorum to fail over.
     NeedsLease { silent: NodeName },
-    /// The other voices are being asked for a vote, or for a lease.
+    /// A request for a vote or a lease is in progress.
     AsksVoice,
-    /// Silent here, and the third voice does not count it out.
+    /// The peer is silent here, but the witness or third node still sees it.
     HeardBy { silent: NodeName, voice: String },
-    /// Its heartbeats arrive, it does not hear this node, and no vote replaces its consent.
+    /// The peer's heartbeats arrive, but it does not receive ours, and no vote replaces its consent.
     Deaf { node: NodeName },
-    /// Silent, and so is the third voice: this node may be the one that is cut off.
+    /// The peer is silent and the third voter gives no vote, so this node may be the isolated one.
     NoVoice { silent: NodeName, voice: String },
-    /// It was the last of three nodes, and needs no lease.
+    /// The silent peer was the last of three nodes, and so may run groups without a lease.
     LeftAlone { silent: NodeName, by: NodeName },
-    /// It fell silent while the nodes went from one rule to another.
+    /// The peer went silent while the quorum rule was changing.
     BetweenRules { silent: NodeName },
-    /// Its data have a copy, and this node has not the right to go on alone. No reason while it is on its way.
+    /// This node lacks the write grant for the replicated data. `why` is `None` while the request is in progress.
     NoRight { why: Option<String> },
-    /// Silent, and not switched off yet. No reason while that is under way.
+    /// The silent peer has not been fenced. `why` is `None` while fencing is in progress.
     Unfenced { silent: NodeName, why: Option<String> },
-    /// Its frames arrive and cannot be believed, and nothing says that it does not have the group.
+    /// The peer's heartbeats are rejected, so it may be running the group.
     Unread { node: NodeName, why: Refusal },
-    /// Silent, or without a word for this group; and the wire is being asked who has the addresses.
+    /// ARP probes for the service addresses are in progress.
     AsksWire,
-    /// Its files have no group of this name, and a machine has this address; or nobody can be asked, and it holds something
-    /// that has no name here.
+    /// The peer may run the group under another name: a host answers for the address, or no probe is possible and the
+    /// peer runs a group that is unknown here.
     OtherName { node: NodeName, answers: Option<(String, String)> },
-    /// Silent, but a machine has this address of the group.
+    /// The peer is silent, but a host answers for this service address.
     AddressAlive { silent: NodeName, unread: Option<Refusal>, address: String, by: String, serves: Option<bool> },
 }
 
 impl Doubt {
-    /// Passes by itself within a round trip or a start-up; not worth a line in the log.
+    /// Returns whether the obstacle normally clears by itself, so that it is not worth logging.
     pub(crate) fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -95,125 +95,147 @@ impl Doubt {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Doubt::Held { by } => write!(f, "{by} holds it"),
+            Doubt::Held { by } => write!(f, "the group is active on {by}"),
             Doubt::Blocked { on, alive } => f.write_str(&unstopped(on, *alive)),
             Doubt::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
-            Doubt::WishedBy { by } => write!(f, "{by} goes first"),
-            Doubt::NotYetHeard { node } => write!(f, "{node} was not heard yet and initdead is not over"),
-            Doubt::SpeaksNoClaims { node } => {
-                write!(f, "{node} is alive and speaks the old protocol only, which knows two nodes and no more")
+            Doubt::WishedBy { by } => write!(f, "{by} also wants to start the group and has priority"),
+            Doubt::NotYetHeard { node } => {
+                write!(f, "waiting for the first heartbeat from {node} until initdead expires")
             }
-            Doubt::NotAgreed { with } => write!(f, "{with} holds it, or has not yet said what it holds"),
+            Doubt::SpeaksNoClaims { node } => {
+                write!(f, "{node} runs legacy Heartbeat, which supports only two-node clusters")
+            }
+            Doubt::NotAgreed { with } => {
+                write!(f, "{with} runs the group, or has not yet reported which groups it runs")
+            }
             Doubt::NotHeardSinceStall { of } => {
-                write!(f, "this node did not run for a while; what {of} did meanwhile is not known yet")
+                write!(f, "this node stalled, and does not know yet whether {of} took over in the meantime")
             }
             Doubt::TakenOnce { silent } => write!(
                 f,
-                "{silent} has no power by what its cables say, and this has a disk or a data base: it waits for deadtime too"
+                "{silent} appears to have lost power, but the group has a disk or a database, so the failover \
+                 waits for deadtime"
             ),
             Doubt::Isolated { silent } => write!(
                 f,
-                "{silent} is silent, but no link of this node has worked for all of deadtime: this node may be \
-                 the isolated one"
+                "{silent} is unreachable, but this node may be the isolated one: none of its links has been up \
+                 for a full deadtime"
             ),
             Doubt::PortBlocked { silent } => f.write_str(&port_blocked(silent)),
             Doubt::JustMaintained { silent } => write!(
                 f,
-                "{silent} is silent; during maintenance its address may have stayed there, so its dead time begins now"
+                "{silent} is unreachable and may have kept the service address during maintenance; waiting one \
+                 more deadtime"
             ),
             Doubt::MayHaveStayed { silent } => write!(
                 f,
-                "{silent} is silent since the maintenance, by which its address may stay there up to the end that was planned, \
-                 and nobody can be asked for it; if nothing of it runs there for certain: {Takeover}"
+                "{silent} became unreachable during maintenance and may keep the service address until the \
+                 planned end, which no ARP probe can rule out; if you are sure that the group is stopped there, \
+                 run: {Takeover}"
             ),
             Doubt::JustReconnected { silent } => {
-                write!(f, "{silent} is silent, but a link of this node has come back just now, and may bring its beats")
+                write!(f, "{silent} is unreachable, but a link has just come back up; waiting for its heartbeats")
             }
             Doubt::NeedsLease { silent } => f.write_str(&without_quorum(silent)),
-            Doubt::AsksVoice => f.write_str("the other voices are being asked"),
+            Doubt::AsksVoice => f.write_str("waiting for a quorum vote"),
             Doubt::HeardBy { silent, voice } => {
-                write!(f, "{silent} is silent here, but {voice} hears it: check the links between the nodes; {FORCE}")
+                write!(
+                    f,
+                    "{silent} is unreachable from this node, but {voice} still sees it: check the links between \
+                     the nodes; {FORCE} {silent}"
+                )
             }
             Doubt::Deaf { node } => {
-                write!(f, "{node} sends heartbeats but does not hear this node, so it cannot agree; {FORCE}")
+                write!(
+                    f,
+                    "{node} does not receive this node's heartbeats, so it cannot agree to a takeover; {FORCE} \
+                     {node}"
+                )
             }
-            Doubt::NoVoice { silent, voice } => f.write_str(&unseconded(silent, &format!("{voice} gives no vote"))),
+            Doubt::NoVoice { silent, voice } => {
+                f.write_str(&unseconded(silent, &format!("there is no quorum without a vote from {voice}")))
+            }
             Doubt::LeftAlone { silent, by } => {
-                write!(f, "{}, on {by}", unseconded(silent, "it was left to serve alone"))
+                write!(f, "{} (on {by})", unseconded(silent, "as the last node left it may be running without quorum"))
             }
-            Doubt::BetweenRules { silent } => f.write_str(&unseconded(silent, "it may still go by the third voice")),
-            Doubt::NoRight { why } => f.write_str(why.as_deref().unwrap_or("the right to its data is being asked for")),
+            Doubt::BetweenRules { silent } => {
+                f.write_str(&unseconded(silent, "it may not know that the quorum rule has changed"))
+            }
+            Doubt::NoRight { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
             Doubt::Unfenced { why: Some(why), .. } => f.write_str(why),
-            Doubt::Unfenced { silent, .. } => write!(f, "{silent} is being switched off"),
+            Doubt::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),
             Doubt::Unread { node, why } => f.write_str(&unbelieved(node, *why)),
-            Doubt::AsksWire => f.write_str("the wire is being asked who has the address"),
+            Doubt::AsksWire => f.write_str("probing whether another host has the service address"),
             Doubt::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),
             Doubt::AddressAlive { silent, unread: why, address, by, serves } => {
-                f.write_str(&unanswered(silent, *why, &format!("{}: {by} answers for {address}", alive(*serves))))
+                f.write_str(&unanswered(silent, *why, &format!("{by} still answers for {address}{}", alive(*serves))))
             }
         }
     }
 }
 
 fn unstopped(on: &NodeName, alive: bool) -> String {
-    let vouch = if alive { "" } else { &format!("; if nothing of it runs there for certain: {Takeover}") };
-    format!("a stop failed on {on}, something may still run there: repair it there, then `{Cleanup}`{vouch}")
+    let vouch = if alive { "" } else { &format!("; if you are sure that the group is stopped there, run: {Takeover}") };
+    format!("the group failed to stop on {on} and may still run there: fix it on {on}, then run `{Cleanup}`{vouch}")
 }
 
 fn port_blocked(silent: &NodeName) -> String {
     format!(
-        "neither {silent} nor a neighbour answered after the carrier came back, so the switch port may be blocked (spanning \
-         tree); if {silent} is off for certain: {TakeoverNow}"
+        "neither {silent} nor a neighbour answered after the carrier came back, so the switch port may be \
+         blocked (spanning tree); if you are sure that {silent} is powered off, run: {TakeoverNow}"
     )
 }
 
 fn without_quorum(silent: &NodeName) -> String {
     format!(
-        "{silent} is silent, and without a quorum that proves nothing among more than two nodes; if it is off for certain: \
-         {TakeoverNow}"
+        "{silent} is unreachable, and a cluster of more than two nodes does not fail over without quorum; if \
+         you are sure that {silent} is powered off, run: {TakeoverNow}"
     )
 }
 
 fn unseconded(silent: &NodeName, why: &str) -> String {
-    format!("{silent} is silent, and {why}; if {silent} is off for certain: {TakeoverNow}")
+    format!("{silent} is unreachable, and {why}; if you are sure that {silent} is powered off, run: {TakeoverNow}")
 }
 
 fn unbelieved(node: &NodeName, why: Refusal) -> String {
     format!(
-        "{node} {}, so it is alive and may have this: {}; if nothing of it runs there for certain: {Takeover}",
+        "{node} {} and may be running the group: {}; if you are sure that the group is stopped there, run: \
+         {Takeover}",
         unread(why),
         cure(why)
     )
 }
 
 fn other_name(node: &NodeName, answers: Option<&(String, String)>) -> String {
-    let cure = format!("make haresources the same on both nodes, then `{Reload}` where it was changed");
+    let cure = format!("make haresources the same on both nodes, then run `{Reload}` on the node that you changed");
     match answers {
         Some((address, by)) => {
             format!("{by} answers for {address}, and haresources of {node} has no group of this name: {cure}")
         }
         None => format!(
-            "{node} holds a group that is not in haresources here, and this may be the same: {cure}; if nothing of it \
-             runs there for certain: {Takeover}"
+            "{node} runs a group that is not in this node's haresources and may be this group under another \
+             name: {cure}; if you are sure that this group is stopped there, run: {Takeover}"
         ),
     }
 }
 
 fn alive(serves: Option<bool>) -> &'static str {
     match serves {
-        Some(true) => "service alive",
-        Some(false) => "address alive but not the service",
-        None => "address alive",
+        Some(true) => " (the service responds)",
+        Some(false) => " (the service does not respond)",
+        None => "",
     }
 }
 
-/// Why the other node is not heard, and what to do about it, around what answers in its place.
+/// Builds the message for a silent peer whose service address still answers, as described by `answers`.
 fn unanswered(silent: &NodeName, why: Option<Refusal>, answers: &str) -> String {
     match why {
-        Some(why) => format!("{silent} {}, {answers}; it is taken when that falls silent ({})", unread(why), cure(why)),
+        Some(why) => {
+            format!("{silent} {}, and {answers}; failover waits until the address is free: {}", unread(why), cure(why))
+        }
         None => format!(
-            "peer daemon silent, {answers}; it is taken when that falls silent (no beat of {silent} arrives: look at links and \
-             firewalls between the nodes, and at its daemon)"
+            "no heartbeats from {silent}, but {answers}; failover waits until the address is free: check the \
+             daemon on {silent}, and the links and firewalls between the nodes"
         ),
     }
 }

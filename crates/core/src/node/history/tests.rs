@@ -1,4 +1,4 @@
-//! What is said again, how often, and what is too old.
+//! Tests of the size and rate limits of the retransmission buffer.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::{Again, History};

@@ -1,6 +1,7 @@
-//! An operator switches maintenance on or off. On: only when every living node has said the same, so that no machine takes over
-//! what somebody works on. Off: at once here, and with the next beats everywhere.
-//! Not here: the record, and what follows from it (maintenance.rs).
+//! Handles the commands that switch maintenance on and off.
+//!
+//! Switching on succeeds only when every live peer has confirmed, so that none takes over while an operator works.
+//! Switching off applies here immediately, and on the peers with the next heartbeat.
 
 use super::{LONGEST, Maintenance, NUMBER_MAX, Teller};
 use crate::beat::{ClaimState, NAMED_MAX, Pause, WHY_MAX};
@@ -16,15 +17,42 @@ use crate::peer::Dialect;
 use crate::time::ms32;
 use std::time::Duration;
 
-/// Where nothing is said.
+/// The default duration of a maintenance.
 const USUAL: Duration = Duration::from_secs(3600);
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Every living node has to have confirmed it by then: a beat there and one back, said ten times a second.
+/// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
-/// Two nodes that speak at once must not say the same number: the node has its place in the last digits.
+/// A record number modulo this is the index of its author, so two nodes never create the same number.
 const PLACES: u64 = 64;
 
-/// No answer yet: it is under way.
+/// The reason why a request for maintenance is invalid.
+enum MaintenanceError {
+    InvalidDuration,
+    InvalidReason,
+    TooManyGroups,
+    UnknownGroup { key: String },
+    OmittedGroup { label: String },
+    InProgress,
+}
+
+impl MaintenanceError {
+    fn explain(self, cluster: &Cluster) -> String {
+        match self {
+            Self::InvalidDuration => {
+                format!("maintenance must last between 1 s and 24 h; to extend it later, run: {ProlongMaintenance}")
+            }
+            Self::InvalidReason => format!("the reason must be a single line of at most {WHY_MAX} bytes"),
+            Self::TooManyGroups => format!("name at most {NAMED_MAX} groups, or none for all groups"),
+            Self::UnknownGroup { key } => orders::no_group(cluster, &key),
+            Self::OmittedGroup { label } => {
+                format!("maintenance is already on for {label}; name that group too, or first run: {EndMaintenance}")
+            }
+            Self::InProgress => "another maintenance command is in progress; try again in a moment".into(),
+        }
+    }
+}
+
+/// Requests maintenance. Returns a refusal, or `None` while the peers' confirmation is pending.
 pub(crate) fn begin(
     cluster: &mut Cluster,
     id: AskId,
@@ -33,8 +61,11 @@ pub(crate) fn begin(
     why: String,
 ) -> Option<Answer> {
     match prepare(cluster, keys, for_ms, &why) {
-        Err(why) => Some(Answer::Refused { why }),
+        Err(error) => Some(Answer::Refused { why: error.explain(cluster) }),
         Ok((groups, span)) => {
+            if let Some(why) = cluster.keeps_from_maintenance(&groups, &cluster.maintenance) {
+                return Some(Answer::Refused { why });
+            }
             let before = cluster.maintenance.clone();
             let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
             let left_ms = ms32(span);
@@ -46,81 +77,84 @@ pub(crate) fn begin(
     }
 }
 
-/// Which groups, and for how long.
+/// Validates a request, and returns its groups and duration.
 fn prepare(
     cluster: &Cluster,
     keys: &[String],
     for_ms: Option<u64>,
     why: &str,
-) -> Result<(Vec<GroupId>, Duration), String> {
+) -> Result<(Vec<GroupId>, Duration), MaintenanceError> {
     let span = for_ms.map_or(USUAL, Duration::from_millis);
     if span < SHORTEST || span > LONGEST {
-        return Err(format!("a maintenance lasts a second to 24 h; it can be prolonged: {ProlongMaintenance}"));
+        return Err(MaintenanceError::InvalidDuration);
     }
     if why.len() > WHY_MAX || why.chars().any(char::is_control) {
-        return Err(format!("the reason is one line of {WHY_MAX} letters at most"));
+        return Err(MaintenanceError::InvalidReason);
     }
     if keys.len() > NAMED_MAX {
-        return Err(format!("{NAMED_MAX} groups can be named; without any it is for all"));
+        return Err(MaintenanceError::TooManyGroups);
     }
     let mut groups = Vec::new();
     for key in keys {
         match cluster.groups.iter().find(|group| group.settings.key == *key) {
             Some(group) if groups.contains(&group.settings.id) => {}
             Some(group) => groups.push(group.settings.id),
-            None => return Err(orders::no_group(cluster, key)),
+            None => return Err(MaintenanceError::UnknownGroup { key: key.clone() }),
         }
     }
-    // A person at work on the others counts on it.
+    // A new request must include all groups already under maintenance: an operator may be working on them.
     let forgets = |group: &Group| {
         let id = group.settings.id;
         cluster.is_maintained(id) && !groups.is_empty() && !groups.contains(&id)
     };
     if let Some(group) = cluster.groups.iter().find(|group| forgets(group)) {
-        let key = &group.settings.key;
-        return Err(format!("maintenance is on for {key} too; name it as well, or end that first: {EndMaintenance}"));
+        return Err(MaintenanceError::OmittedGroup { label: group.settings.label().to_owned() });
     }
     if cluster.asks.halt.is_some() {
-        return Err("another such command is under way; try again in a moment".into());
+        return Err(MaintenanceError::InProgress);
     }
-    cluster.keeps_from_maintenance(&groups, &cluster.maintenance).map_or(Ok((groups, span)), Err)
+    Ok((groups, span))
 }
 
-/// At once.
+/// Ends maintenance without waiting for the peers.
 pub(crate) fn end(cluster: &mut Cluster) -> Answer {
     if !cluster.maintenance.is_on() {
-        return Answer::Done { said: "there is no maintenance".into() };
+        return Answer::Done { said: "maintenance is already off".into() };
     }
     cluster.end_maintenance();
-    Answer::Done { said: "maintenance is over: every service is looked at, and what runs stays as it is".into() }
+    Answer::Done {
+        said: "maintenance is over: failover is enabled again, and services that are not running will be started"
+            .into(),
+    }
 }
 
 impl Cluster {
-    /// Before its time.
+    /// Ends maintenance ahead of its planned end.
     pub(super) fn end_maintenance(&mut self) {
         self.say_pause(0, self.maintenance.groups.clone(), String::new(), Teller::Here);
     }
 
-    /// A record of this node's own.
+    /// Creates and applies a new maintenance record.
     fn say_pause(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, teller: Teller) {
         let mut names: Vec<&NodeName> = self.settings.nodes.iter().collect();
         names.sort_unstable();
         let place = names.iter().position(|name| **name == self.settings.me).unwrap_or_default() as u64 % PLACES;
-        // A daemon that was started anew does not know the numbers of what is over, and the others do: each life has later ones.
+        // A restarted daemon has forgotten old record numbers, but its peers have not. Using the generation keeps new
+        // numbers higher.
         let life = self.life.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
         let number = (((self.maintenance.number / PLACES).max(life) + 1) * PLACES + place).min(NUMBER_MAX);
         let echo_ms = ms32(self.maintenance.echo.since(self.clock.now));
         self.put_in_force(Pause { number, left_ms, echo_ms, groups, why }, teller);
     }
 
-    /// Something moves, or somebody would not heed it. `before`: what was in force then; whatever that left alone may wait to be
-    /// looked at.
+    /// Returns why maintenance cannot begin: a group is moving, or a peer would ignore it. Groups that the previous
+    /// maintenance `before` already covers are not checked.
     fn keeps_from_maintenance(&self, groups: &[GroupId], before: &Maintenance) -> Option<String> {
         if self.life.is_leaving() {
             return Some("this node is shutting down".into());
         }
         if !self.life.hands.up {
-            return Some("the process that runs the resources is not there; try again in a moment".into());
+            return Some("the daemon is not ready to manage resources; try again in a moment".into());
         }
         if self.asks.restart.is_some() {
             return Some("this node is being restarted; try again when it is back".into());
@@ -129,8 +163,8 @@ impl Cluster {
             let name = &peer.name;
             if peer.life.dialect == Dialect::Heartbeat {
                 return Some(format!(
-                    "{name} is a Heartbeat, which knows no maintenance and would take over; stop it for the time, or put \
-                     Systole there"
+                    "{name} runs legacy Heartbeat, which ignores maintenance and would take over; stop \
+                     Heartbeat on {name} first, or replace it with Systole"
                 ));
             }
             if peer.away.is_some() {
@@ -140,28 +174,32 @@ impl Cluster {
         let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
         let named = |group: &Group| groups.is_empty() || groups.contains(&group.settings.id);
         let concerned = |group: &&Group| named(group) && !before.covers(group.settings.id);
-        // A wish that nobody grants moves nothing.
+        // A `Want` claim whose start is blocked for good does not count as a move in progress.
         let vain = |index| matches!(safety::examine(self, index), Err(doubt) if !doubt.is_passing());
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
-            let (id, key) = (group.settings.id, &group.settings.key);
+            let id = group.settings.id;
+            let label = group.settings.label();
             let waits = group.here() == ClaimState::Want && vain(index);
             let here = moves(group.here()) && !waits || group.job.is_some();
             if here || self.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
-                return Some(format!("something is under way with {key}; see `{ShowStatus}`, and try again"));
+                return Some(format!(
+                    "{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"
+                ));
             }
             if let Some(rival) = group.hold().and_then(|hold| hold.rival.as_ref()) {
-                return Some(format!("{key} runs on {rival} too; see `{ShowStatus}`, and try again"));
+                return Some(format!("{label} also runs on {rival}; see `{ShowStatus}`, then try again"));
             }
         }
         None
     }
 
-    /// Answers when all have confirmed; puts back what was before when somebody does not, or when something moves after all.
+    /// Answers a maintenance request once all peers have confirmed. Restores the previous state on a timeout, or if a
+    /// group begins to move.
     pub(crate) fn settle_halt(&mut self) {
         let Some(Halt { id, number, asked, living, before }) = self.asks.halt.clone() else { return };
         if self.maintenance.number != number {
             self.asks.halt = None;
-            let why = format!("another command has changed the maintenance in the same moment; see `{ShowStatus}`");
+            let why = format!("another command changed the maintenance at the same time; see `{ShowStatus}`");
             return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
         }
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
@@ -170,8 +208,8 @@ impl Cluster {
         let late = || {
             let name = &missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?.name;
             Some(format!(
-                "{name} did not say within {} s that it heeds the maintenance: it runs an earlier version, is busy, or does not \
-                 hear this node, and would take over; nothing has changed",
+                "{name} did not confirm the maintenance within {} s and could still take over: it runs an older \
+                 version, is busy, or does not receive this node's heartbeats; nothing has changed",
                 CONFIRMED_WITHIN.as_secs()
             ))
         };
@@ -195,23 +233,24 @@ impl Cluster {
         self.say_pause(left_ms, groups, before.why, Teller::Later);
     }
 
-    /// What people have to know before they begin.
+    /// Builds the confirmation for the operator, which warns that failover is paused.
     fn promise(&self) -> String {
-        let keys = self.maintained_keys();
-        let what = if keys.is_empty() { "any group".to_owned() } else { keys.join(", ") };
+        let indexes = self.maintenance.groups.iter().filter_map(|id| self.index_of(*id));
+        let labels: Vec<&str> = indexes.map(|index| self.groups[index].settings.label()).collect();
+        let what = if labels.is_empty() { "all groups".to_owned() } else { labels.join(", ") };
         let gone: Vec<&str> = self.peers.values().filter(|p| !p.is_alive()).map(|p| p.name.as_str()).collect();
         let unheard = match gone.as_slice() {
             [] => String::new(),
-            names => format!(" ({} is not there to hear it)", names.join(", ")),
+            names => format!(" (not confirmed by {}: unreachable)", names.join(", ")),
         };
         format!(
-            "nothing of {what} is restarted, moved or taken over for {}{unheard}: a machine that dies meanwhile is NOT taken over; \
-             to end it before: {EndMaintenance}",
+            "restarts and failover of {what} are paused for {}{unheard}: a node that fails in that time is NOT \
+             taken over; to end maintenance early, run: {EndMaintenance}",
             span(self.maintenance.until.since(self.clock.now))
         )
     }
 
-    /// Why an order to move something is refused now.
+    /// Returns a refusal if the request would move a group that is under maintenance.
     pub(crate) fn refuses_to_move(&self, ask: &Ask) -> Option<Answer> {
         let which = match ask {
             Ask::Standby { which } | Ask::Takeover { which } => orders::matching(self, *which, |_, _| true),
@@ -224,14 +263,14 @@ impl Cluster {
         let group = which.into_iter().map(|index| &self.groups[index]).find(|g| self.is_maintained(g.settings.id))?;
         let left = span(self.maintenance.until.since(self.clock.now));
         let why = format!(
-            "maintenance is on for another {left}, so {} is left where it is; to end it: {EndMaintenance}",
-            group.settings.key
+            "maintenance is on for another {left}, so {} cannot be moved; to end it, run: {EndMaintenance}",
+            group.settings.label()
         );
         Some(Answer::Refused { why })
     }
 }
 
-/// For people, rounded to what they say.
+/// Formats a duration with its two largest units.
 fn span(of: Duration) -> String {
     let s = of.as_millis().div_ceil(1000);
     match (s / 3600, s % 3600 / 60, s % 60) {

@@ -1,5 +1,4 @@
-//! The course of a maintenance: a record comes into force, is told to the others, and ends; then what was left alone is looked at.
-//! Not here: the record itself (maintenance.rs), switching it on and off (asking.rs).
+//! The lifecycle of a maintenance: applying a record, sharing it with the peers, and inspecting the groups at its end.
 
 use super::{DRIFT, LONGEST, Maintenance, NUMBER_MAX, SOON, Stage, Teller};
 use crate::beat::{ClaimState, Pause};
@@ -18,47 +17,48 @@ use crate::timing::EXPIRED_WITHIN;
 use std::time::Duration;
 
 impl Cluster {
-    /// Is nothing of that group to be touched now?
+    /// Returns whether the group is under maintenance.
     pub(crate) fn is_maintained(&self, group: GroupId) -> bool {
         self.maintenance.covers(group)
     }
 
-    /// What this node's beat says of it; nothing once nobody can go by an earlier record any more.
+    /// Returns the maintenance record for our heartbeat, or `None` once neither it nor an earlier one can be in force
+    /// anywhere.
     pub(crate) fn pause(&self) -> Option<Pause> {
         (self.maintenance.echo > self.clock.now).then(|| self.maintenance.pause(self.clock.now))
     }
 
-    /// Are its addresses here, although heart has not renewed them for longer than a lifetime? The kernel takes them away a
-    /// little before the end.
+    /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
     pub(crate) fn outlasts_lapse(&self, group: GroupId) -> bool {
         let Maintenance { since, until, .. } = self.maintenance;
         let early = until.since(since) / 50 + EXPIRED_WITHIN + DRIFT;
         self.is_maintained(group) && self.clock.now + early < until
     }
 
-    /// For how long it goes on.
+    /// Returns the remaining time of the maintenance, or zero if it is off.
     pub fn maintenance_left(&self) -> Duration {
         if self.maintenance.is_on() { self.maintenance.until.since(self.clock.now) } else { Duration::ZERO }
     }
 
-    /// The groups here whose addresses stay until its end, whatever becomes of this process: for `lifetime_s` from that
-    /// moment, so that they are gone before anybody else may take them.
+    /// Returns the groups whose addresses stay up during maintenance even if this process dies, with a start time and a
+    /// lifetime in seconds. The lifetime ends before a peer may take over.
     pub fn stays(&self) -> Option<(Vec<GroupId>, Moment, u32)> {
         let groups: Vec<GroupId> = self.entitled().filter(|group| self.is_maintained(*group)).collect();
         let left = self.maintenance.until.since(self.clock.now);
         (!groups.is_empty()).then(|| (groups, self.clock.now, lifetime_s(left)))
     }
 
-    /// A new beat of a peer that hears us: its record may be later than ours.
+    /// Processes the maintenance record in a peer's newest heartbeat, if that peer has acknowledged ours.
     pub(crate) fn hear_pause(&mut self, from: &NodeName, number: Sequence) {
         let Some(peer) = self.peers.get(from).filter(|peer| peer.life.proof.given) else { return };
-        let beat = peer.life.beat.as_ref().filter(|_| peer.life.beat_number == number);
-        if let Some(pause) = beat.and_then(|beat| beat.maintenance.clone()) {
+        if peer.life.beat_number == number
+            && let Some(pause) = peer.life.beat.as_ref().and_then(|beat| beat.maintenance.clone())
+        {
             self.weigh_pause(pause);
         }
     }
 
-    /// A record from another node, or from the disk.
+    /// Merges a maintenance record from a peer or from disk into the local state.
     pub(crate) fn weigh_pause(&mut self, pause: Pause) {
         let now = self.clock.now;
         let ours = &mut self.maintenance;
@@ -67,7 +67,7 @@ impl Cluster {
             if ours.is_on() && theirs + DRIFT < ours.until {
                 ours.until = theirs;
             } else if !ours.is_on() && now + DRIFT < theirs {
-                // Its clock went back. It hears once more that this is over.
+                // The peer's clock has gone back. Repeat to it that this maintenance is over.
                 ours.echo = ours.echo.max(theirs);
                 self.voice.speak_now();
             }
@@ -97,7 +97,7 @@ impl Cluster {
             self.tell_of_maintenance(step, teller == Teller::Another);
         }
         for group in &mut self.groups {
-            // By the record before or by this one.
+            // Peers may keep the addresses up under either the previous record or this one, so use the later end.
             let named = self.maintenance.groups.is_empty() || self.maintenance.groups.contains(&group.settings.id);
             let stays = if named { echo } else { Moment::default() };
             group.others.stays = group.others.stays.max(stays);
@@ -106,7 +106,7 @@ impl Cluster {
         self.look_after(&before);
     }
 
-    /// Ends it when its time is over, and before a Heartbeat, which knows nothing of it.
+    /// Ends maintenance when its time is up, or when a legacy peer appears, which would ignore it.
     pub(crate) fn settle_maintenance(&mut self) {
         if !self.maintenance.is_on() {
             return self.forget_maintenance();
@@ -117,7 +117,8 @@ impl Cluster {
         } else if self.clock.due(until) {
             let before = self.maintenance.clone();
             self.maintenance.stage = Stage::Over;
-            // On disk its end is one of the wall clock, which may go back: the next start would begin it anew.
+            // Persist the end. The stored deadline uses the wall clock; if that went back, the next start would resume
+            // the maintenance.
             self.outbox.push(Output::RememberPause { pause: self.maintenance.pause(self.clock.now) });
             self.tell_of_maintenance(MaintenanceStep::Ended, !self.is_first_of_living());
             self.look_after(&before);
@@ -127,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// Everybody knows that it is over: no address stays for it, and the next life of this node need not hear of it.
+    /// Clears the persisted record once every peer has confirmed that maintenance is over.
     fn forget_maintenance(&mut self) {
         let knows = |peer: &Peer| peer.is_alive() && peer.life.proof.given && self.stays_no_longer(peer);
         let echoes = self.maintenance.echo > self.clock.now && !self.maintenance.known;
@@ -138,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// What was left alone is looked at: what runs stays, and the rest is started or taken as always.
+    /// Inspects the groups that have just left maintenance, so that missing resources are started.
     fn look_after(&mut self, before: &Maintenance) {
         for index in 0..self.groups.len() {
             let id = self.groups[index].settings.id;
@@ -146,7 +147,7 @@ impl Cluster {
                 continue;
             }
             let group = &mut self.groups[index];
-            // It goes home no sooner than after any other change.
+            // Restart the failback delay, as after any other change.
             group.others.home_fit_since = None;
             group.account.refusal = None;
             if group.here() == ClaimState::Running && group.job.is_none() && self.life.hands.up {
@@ -155,12 +156,13 @@ impl Cluster {
         }
     }
 
-    /// This node ends, and everything runs on for its next start.
+    /// Exits during maintenance, leaving the services running for the next daemon.
     pub(crate) fn leave_for_maintenance(&mut self) {
         let left = self.maintenance.until.since(self.clock.now);
         progress::finish_all(self, "this node is shutting down");
         self.tell_of_maintenance(MaintenanceStep::Leaves, false);
-        // What is not under maintenance was released, and others wait for that word; one may get lost.
+        // Peers wait for the release of the groups that are not under maintenance. Repeat it, as a heartbeat may be
+        // lost.
         for _ in 0..GOODBYES {
             self.say_status();
         }
@@ -169,7 +171,7 @@ impl Cluster {
         self.life.course = Course::Ended;
     }
 
-    /// Several nodes see the same end; one of them tells people.
+    /// Returns whether this node has the lowest name among the live nodes. Only that node sends the notification.
     fn is_first_of_living(&self) -> bool {
         self.peers.values().filter(|peer| peer.is_alive()).all(|peer| self.settings.me < peer.name)
     }
@@ -180,13 +182,13 @@ impl Cluster {
         self.tell(Event::Maintenance { step, left_ms, groups, why, elsewhere });
     }
 
-    /// Those that it names; none where it is for all.
+    /// Returns the keys of the groups under maintenance. Empty means all groups.
     pub(super) fn maintained_keys(&self) -> Vec<String> {
         let named = |id: &GroupId| Some(self.groups[self.index_of(*id)?].settings.key.clone());
         self.maintenance.groups.iter().filter_map(named).collect()
     }
 
-    /// For `status`.
+    /// Returns the state of the maintenance for `status`, or `None` if it is off.
     pub(crate) fn maintenance_status(&self) -> Option<MaintenanceStatus> {
         let maintenance = Some(&self.maintenance).filter(|maintenance| maintenance.is_on())?;
         let heeds = |peer: &Peer| peer.life.proof.given && self.goes_by_our_pause(peer);
@@ -203,15 +205,17 @@ impl Cluster {
         self.maintenance.until
     }
 
-    /// When it was heard last, had it the usual right to its addresses, and no longer one? It went by the record in force, or has
-    /// spoken since that began and goes by none: earlier versions and Heartbeats know of no maintenance.
+    /// Returns whether the peer cannot be keeping addresses under an earlier maintenance record.
+    ///
+    /// That holds if it follows the current record, or has since sent a heartbeat without maintenance, as older
+    /// versions and legacy peers do.
     pub(crate) fn stays_no_longer(&self, peer: &Peer) -> bool {
         let said = peer.life.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
         let spoke_since = peer.heard.last > Some(self.maintenance.since);
         self.goes_by_our_pause(peer) || spoke_since && said.is_none_or(|pause| pause.left_ms == 0)
     }
 
-    /// Did that peer say last that it goes by the record that is in force here? A Heartbeat never does.
+    /// Returns whether the peer's last heartbeat repeats our maintenance record. A legacy peer's never does.
     pub(crate) fn goes_by_our_pause(&self, peer: &Peer) -> bool {
         let said = peer.life.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
         said.is_some_and(|pause| pause.number == self.maintenance.number)

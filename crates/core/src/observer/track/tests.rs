@@ -1,4 +1,4 @@
-//! Periods through tries, failure loops, restarts and the word of a peer.
+//! Tests of uptime tracking through crash loops, daemon restarts and reports from a peer.
 #![allow(clippy::unwrap_used)]
 use super::*;
 
@@ -14,7 +14,7 @@ fn period(on: Option<&str>, for_s: u64, exact: bool) -> Period {
     Period { on: on.map(node), for_ms: for_s * 1000, exact }
 }
 
-/// What ran has failed, and that node starts the group.
+/// Simulates a failure of the group at second `s`, followed by a start on the node `on`.
 fn restart(track: &mut Track, on: &str, s: u64) {
     track.is_down(Some(&node(on)), at(s), |_| End { at: at(s), failed: true });
     track.runs(&node(on), at(s));

@@ -1,5 +1,5 @@
-//! A life that is begun anew under the same number, where a disk was lost and the clock went back: what was answered to
-//! the first one is no answer to the second (decisions/0024).
+//! Tests of a generation that is reused after a lost disk and a wrong clock. Acknowledgements of its first use must not
+//! count for the second (decision 24).
 
 use super::beside::{Beside, OURS, settings, status};
 use crate::cluster::tests::world::{KEY, millis, name, secs};
@@ -21,11 +21,12 @@ fn identity(chance: u32) -> Identity {
     }
 }
 
-/// Node b, which is the home of a group.
+/// Returns node b, the home node of one group.
 fn home(chance: u32) -> Beside {
     let group = GroupSettings {
         id: GroupId::of_key(KEY),
         key: KEY.to_owned(),
+        label: None,
         nodes: vec![name("b"), name("a")],
         interfaces: vec![],
         probe: Probing::Off,
@@ -38,7 +39,7 @@ fn home(chance: u32) -> Beside {
     Beside::of(crate::Settings { groups: vec![group], ..settings() }, identity(chance))
 }
 
-/// What a says: it has nothing, and has heard everything that b has said so far.
+/// Builds a heartbeat of a that claims no group and acknowledges everything that b has sent.
 fn answer(b: &Beside, number: u64) -> Message {
     let group = GroupId::of_key(KEY);
     let beat = Beat {
@@ -56,7 +57,7 @@ fn starts(b: &Beside) -> bool {
     b.jobs.iter().any(|job| job.kind == JobKind::Start)
 }
 
-/// It was played the answers to its former life as the first thing that it heard, and took what a held.
+/// Replayed acknowledgements of a previous incarnation must not let the node take a group that its peer runs.
 #[test]
 fn answers_to_the_same_life_before_it_was_lost_allow_nothing() {
     let mut former = home(1 << 20);
@@ -68,7 +69,7 @@ fn answers_to_the_same_life_before_it_was_lost_allow_nothing() {
         former.pass(millis(100));
     }
     assert!(starts(&former), "they were answers when they were said");
-    // Below the numbers of the former life, and above them.
+    // Try sequence numbers both below and above those of the previous incarnation.
     for chance in [1, 1 << 29] {
         let mut again = home(chance);
         for said in &recorded {
@@ -77,7 +78,7 @@ fn answers_to_the_same_life_before_it_was_lost_allow_nothing() {
         }
         assert!(!starts(&again) && !again.core.peers[&name("a")].life.proof.given, "{chance}");
         assert_ne!(again.core.hears_us(&again.core.peers[&name("a")]), Some(true), "{chance}");
-        // The living one is believed as ever.
+        // Fresh acknowledgements are still accepted.
         for number in 30..40 {
             again.hears(answer(&again, number));
             again.pass(millis(100));
@@ -86,7 +87,7 @@ fn answers_to_the_same_life_before_it_was_lost_allow_nothing() {
     }
 }
 
-/// A Heartbeat acknowledges numbers, and nothing else of ours.
+/// A legacy peer's acknowledgement contains only a sequence number, and not our generation.
 #[test]
 fn acknowledgements_of_the_same_life_before_it_was_lost_prove_nothing() {
     let joined = |chance| {
@@ -106,7 +107,7 @@ fn acknowledgements_of_the_same_life_before_it_was_lost_prove_nothing() {
     }
 }
 
-/// A recording of that beside one of an older life, and it was taken for free once both were over.
+/// A failed stop must block the group even if it is reported by an incarnation that is never accepted.
 #[test]
 fn what_a_life_that_is_not_believed_could_not_stop_is_taken_by_nobody() {
     for (state, free) in [(ClaimState::Idle, true), (ClaimState::Blocked, false)] {
@@ -127,7 +128,7 @@ fn what_a_life_that_is_not_believed_could_not_stop_is_taken_by_nobody() {
         hears(&mut b, 500, 4, ClaimState::Idle);
         b.pass(secs(120));
         assert_eq!(starts(&b), free, "{state:?}");
-        // Its own word, once it has shown that it hears us.
+        // The peer unblocks the group with an idle claim that acknowledges our heartbeats.
         b.generation = 502;
         for number in 1..10 {
             b.hears(answer(&b, number));
@@ -137,7 +138,7 @@ fn what_a_life_that_is_not_believed_could_not_stop_is_taken_by_nobody() {
     }
 }
 
-/// Recordings of two lives came mixed: of the later one only the older one's word was believed.
+/// Replayed messages of two incarnations arrive interleaved, and only the older incarnation is accepted.
 #[test]
 fn an_epoch_in_a_life_that_is_not_believed_is_known_all_the_same() {
     let mut b = home(1);

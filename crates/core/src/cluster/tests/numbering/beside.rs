@@ -1,5 +1,4 @@
-//! One core beside a Heartbeat made by hand: it counts, says what the test says, and notes what the core answers.
-//! Not here: the tests.
+//! A test fixture: one core and a scripted legacy peer. It records the outputs of the core.
 
 use crate::cluster::tests::world::{name, secs};
 use crate::cluster::{Cluster, Identity};
@@ -13,7 +12,7 @@ pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
 pub const OURS: Uuid = Uuid([0xb0; 16]);
 pub const THEIRS: Uuid = Uuid([0xa0; 16]);
 
-/// Node b is ours, node a is the Heartbeat.
+/// Node b is the core under test, and node a is the legacy peer.
 pub struct Beside {
     pub core: Cluster,
     pub now: Moment,
@@ -23,7 +22,7 @@ pub struct Beside {
     pub jobs: Vec<Job>,
     pub answered: Vec<Answer>,
     pub remembered: Vec<(String, u64, u64)>,
-    /// The Heartbeat's life and last number.
+    /// The legacy peer's generation. `number` is its last sequence number.
     pub generation: u64,
     pub number: u64,
 }
@@ -83,7 +82,7 @@ impl Beside {
         beside
     }
 
-    /// Heard and in its place: three beats.
+    /// Returns the fixture after the peer has joined with three heartbeats.
     pub fn joined() -> Beside {
         let mut beside = Beside::new();
         for state in [NodeState::Init, NodeState::Up, NodeState::Up] {
@@ -112,7 +111,7 @@ impl Beside {
         }
     }
 
-    /// Time passes; the core is woken when it asked for it.
+    /// Advances the time, waking the core whenever it has asked for that.
     pub fn pass(&mut self, span: Duration) {
         let end = self.now + span;
         while self.wake <= end && !self.core.life.has_ended() {
@@ -123,7 +122,7 @@ impl Beside {
         self.now = end;
     }
 
-    /// Time passes while the Heartbeat beats once a second.
+    /// Advances the time while the peer sends one heartbeat per second.
     pub fn pass_beating(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.pass(secs(1));
@@ -147,18 +146,18 @@ impl Beside {
         self.input(Input::Heard { link: LinkName("eth0".into()), message });
     }
 
-    /// The Heartbeat's next message arrives.
+    /// Delivers the peer's next message.
     pub fn says(&mut self, body: Body) {
         self.number += 1;
         self.hears(self.frame(self.number, body));
     }
 
-    /// It says something that gets lost.
+    /// Skips one of the peer's sequence numbers, as if a message was lost.
     pub fn loses(&mut self) {
         self.number += 1;
     }
 
-    /// A message without a number, addressed to us.
+    /// Delivers a message without a sequence number, addressed to us.
     pub fn says_aside(&mut self, body: Body) {
         let mut message = self.frame(0, body);
         message.sequence = None;
@@ -167,7 +166,7 @@ impl Beside {
         self.hears(message);
     }
 
-    /// What we said about messages since the last look: no beats, nothing of the resource protocol.
+    /// Takes the messages sent since the last call, except heartbeats and resource reports.
     pub fn answers(&mut self) -> Vec<Body> {
         let said = std::mem::take(&mut self.said);
         let other = |b: &Body| matches!(b, Body::Status { .. } | Body::Starting | Body::Resource { .. });
@@ -187,7 +186,7 @@ impl Beside {
         self.answers().into_iter().filter_map(number).collect()
     }
 
-    /// The beats that we said, by number.
+    /// Returns the heartbeats that the core has sent, oldest first.
     pub fn beats(&self) -> Vec<&Message> {
         self.said.iter().map(|(_, m)| m).filter(|m| matches!(m.body, Body::Status { .. })).collect()
     }

@@ -1,4 +1,4 @@
-//! Recordings: what a peer said in former lives of ours or its own proves nothing.
+//! Tests of replay protection: messages from an earlier incarnation of either node prove nothing.
 
 use super::beside::{Beside, OURS, status};
 use crate::cluster::tests::world::{World, millis, name, secs};
@@ -45,7 +45,7 @@ fn a_recording_from_before_our_start_does_not_make_a_dead_peer_alive() {
     assert_eq!(b.told(|e| matches!(e, Event::PeerRestarted { .. })), 0);
 }
 
-/// Its numbers from before our start were refused only until it was heard in this life of ours.
+/// Messages from before our start stay rejected after the peer has sent a fresh one.
 #[test]
 fn a_recording_from_before_our_start_brings_no_link_up_when_its_peer_is_there() {
     let mut b = known(500, 1000);
@@ -54,7 +54,7 @@ fn a_recording_from_before_our_start_brings_no_link_up_when_its_peer_is_there() 
     let message = b.frame(1000, status(NodeState::Active));
     b.input(Input::Heard { link: LinkName("/dev/ttyS0".into()), message });
     assert_eq!(b.told(|e| matches!(e, Event::LinkUp { .. })), 1);
-    // A new life begins anywhere.
+    // A new incarnation may start at any sequence number.
     b.pass(secs(11));
     b.generation = 501;
     b.hears(b.frame(3, status(NodeState::Active)));
@@ -66,7 +66,7 @@ fn a_recording_from_before_our_start_brings_no_link_up_when_its_peer_is_there() 
 fn a_link_lives_by_what_it_brought_also_where_that_waited_to_be_believed() {
     let mut b = Beside::joined();
     b.pass(secs(8));
-    // Too far ahead for a word that is no beat.
+    // Jump so far ahead that only a heartbeat would be accepted.
     b.number += 300;
     b.says(Body::ReqNodes);
     for _ in 0..8 {

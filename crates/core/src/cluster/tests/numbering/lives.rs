@@ -1,4 +1,4 @@
-//! Lives that begin, and frames that only claim so.
+//! Tests of peer restarts, and of forged frames that imitate one.
 
 use super::beside::{Beside, OURS, status};
 use crate::cluster::tests::world::{World, millis, name, secs};
@@ -15,7 +15,7 @@ fn of_life(b: &Beside, generation: u64, number: u64, body: Body) -> Message {
     message
 }
 
-/// What the core takes for the peer's present life and number.
+/// Returns the peer's generation and sequence number that the core has accepted.
 fn known(b: &Beside) -> (u64, u64) {
     let peer = &b.core.peers[&name("a")];
     (peer.life.generation.unwrap().0, peer.life.series.last().0)
@@ -61,7 +61,7 @@ fn a_quick_restart_is_recognised_after_one_and_a_half_keepalives_with_all_it_sai
     assert_eq!(known(&b).0, 500);
     b.pass(millis(1));
     assert_eq!(known(&b), (501, 3));
-    // Its silence made us ask as well.
+    // The peer was late, so the core may have sent liveness requests too.
     assert!(matches!(b.answers()[..], [Body::ReqNodes, .., Body::RepNodes { .. }] | [Body::RepNodes { .. }, ..]));
     assert_eq!(b.events.last(), Some(&Event::PeerState { node: name("a"), state: NodeState::Up }));
     assert_eq!(b.told(|e| matches!(e, Event::PeerRestarted { .. })), 1);
@@ -75,7 +75,7 @@ fn while_this_node_did_not_run_the_known_life_was_not_silent() {
     let next = b.number + 1;
     b.now = b.now + secs(3);
     b.input(Input::Stalled { for_ms: 3000 });
-    // What waited begins with the words of somebody else.
+    // The first messages queued during the stall are forged.
     b.hears(of_life(&b, 1500, 1, active()));
     b.hears(of_life(&b, 1500, 2, active()));
     b.hears(b.frame(next, active()));
@@ -110,7 +110,7 @@ fn one_frame_alone_opens_no_life_of_a_living_peer_but_shows_that_a_silent_one_is
     assert_eq!(b.told(|e| matches!(e, Event::PeerDead { .. })), 1, "that life is silent too");
 }
 
-/// A question of yet another life took its place, and the peer was called dead.
+/// A request from a third generation must not evict the candidate, or the peer would be declared dead.
 #[test]
 fn what_opens_no_life_takes_the_place_of_none_that_could_begin() {
     let mut b = Beside::joined();
@@ -122,7 +122,7 @@ fn what_opens_no_life_takes_the_place_of_none_that_could_begin() {
     assert_eq!(b.told(|e| matches!(e, Event::PeerDead { .. })), 0);
 }
 
-/// It was called dead, and alive at the same moment.
+/// The peer must not be declared dead at the moment at which its deferred heartbeat is accepted.
 #[test]
 fn one_frame_far_ahead_shows_too_that_a_silent_peer_is_not_dead() {
     let mut b = Beside::joined();
@@ -168,7 +168,7 @@ fn what_waits_is_bounded_and_opens_no_life_without_a_status() {
     assert!(b.core.peers[&name("a")].candidate.is_none());
 }
 
-/// What its node has was forgotten, where much came after the last beat.
+/// The newest heartbeat carries the peer's claims, so many later messages must not evict it.
 #[test]
 fn the_newest_beat_makes_room_for_nothing() {
     let mut b = Beside::joined();
@@ -197,7 +197,7 @@ fn beats_make_room_for_what_carries_something() {
     assert!(answers.contains(&Body::Rexmit { first: Sequence(2), last: Sequence(2) }), "{answers:?}");
 }
 
-/// Both went on serving for a keepalive or two after the machine of one of them had stood still.
+/// After a stall, distrusting a jump in sequence numbers would prolong a split brain by a keepalive or two.
 #[test]
 fn after_a_stall_a_number_far_ahead_is_no_wonder_where_nothing_waited() {
     let mut b = Beside::joined();
@@ -210,7 +210,7 @@ fn after_a_stall_a_number_far_ahead_is_no_wonder_where_nothing_waited() {
     assert_eq!(known(&b), (500, b.number));
     b.hears(b.frame(b.number + 501, active()));
     assert_eq!(known(&b), (500, b.number), "only the first one after it");
-    // What waited through the stall goes on where it was.
+    // Messages that were queued during the stall continue the sequence, so a jump among them is still suspicious.
     b.pass(millis(100));
     b.input(Input::Stalled { for_ms: 19_000 });
     b.hears(b.frame(b.number + 501, active()));
@@ -219,7 +219,7 @@ fn after_a_stall_a_number_far_ahead_is_no_wonder_where_nothing_waited() {
     assert_eq!(known(&b), (500, b.number));
 }
 
-/// A number far ahead was believed in the end, and its links were as new.
+/// Accepting a jump in sequence numbers must not reset the replay protection of each link.
 #[test]
 fn a_jump_within_a_life_makes_nothing_news_that_its_links_have_brought() {
     let mut b = Beside::joined();
@@ -232,7 +232,7 @@ fn a_jump_within_a_life_makes_nothing_news_that_its_links_have_brought() {
     assert_eq!(b.told(|e| matches!(e, Event::LinkUp { .. })), 0);
 }
 
-/// Only the link that was the first to bring it was noted, and the other one died a moment later.
+/// A deferred frame counts for every link that delivered it. Otherwise the slower link would time out.
 #[test]
 fn every_link_that_brings_a_doubtful_frame_is_seen_when_it_is_believed() {
     let mut b = Beside::joined();
@@ -240,7 +240,7 @@ fn every_link_that_brings_a_doubtful_frame_is_seen_when_it_is_believed() {
     b.input(Input::Heard { link: serial(), message: b.frame(b.number, active()) });
     b.pass_beating(3);
     let number = b.number + 2000;
-    // More than are kept: how far the link was used counts also for those that are dropped.
+    // Send more frames than are buffered: the evicted ones must count for the link too.
     for number in number..number + 40 {
         b.hears(b.frame(number, active()));
         b.input(Input::Heard { link: serial(), message: b.frame(number, active()) });
@@ -261,15 +261,16 @@ fn a_systole_that_is_started_anew_at_once_is_heard_before_deadtime() {
     let mut world = World::settled(&["a", "b"]);
     world.power_cut("b");
     world.boot("b");
-    let took = world
-        .until(secs(6), "a knows the new life", |w| w.told("a", |e| matches!(e, Event::PeerRestarted { .. })) == 1);
+    let took = world.until(secs(6), "a accepts the new incarnation", |w| {
+        w.told("a", |e| matches!(e, Event::PeerRestarted { .. })) == 1
+    });
     assert!(took <= millis(3001), "{took:?}");
     world.run(secs(30));
     assert!(world.serves("a"));
     assert_eq!(world.told("a", |e| matches!(e, Event::PeerDead { .. })), 0);
 }
 
-/// Found by fuzzing: the same numbers were said anew within the last life of all.
+/// The highest generation cannot be raised, so its sequence numbers must not restart.
 #[test]
 fn behind_the_last_life_of_all_no_number_is_said_twice() {
     let mut b = Beside::with(Identity {
@@ -297,7 +298,8 @@ fn behind_the_last_life_of_all_no_number_is_said_twice() {
     assert_eq!(b.told(|e| matches!(e, Event::GenerationRaised { .. })), 0);
 }
 
-/// It has come by the faster medium, and so much was missed before it that a beat had to come first.
+/// The shutdown notice arrives first over the faster link. It is so far ahead that it is deferred until a heartbeat
+/// arrives.
 #[test]
 fn a_goodbye_that_waited_for_the_beat_before_it_counts_with_that() {
     let mut b = Beside::joined();
@@ -309,7 +311,7 @@ fn a_goodbye_that_waited_for_the_beat_before_it_counts_with_that() {
     assert_eq!(left(&b), 1);
 }
 
-/// The same after a silence in which it has said more than a living peer can.
+/// A deferred shutdown notice also counts after a partition, however far the peer's sequence numbers have advanced.
 #[test]
 fn a_goodbye_that_waited_counts_however_far_the_life_has_gone_on_unheard() {
     let mut b = Beside::joined();

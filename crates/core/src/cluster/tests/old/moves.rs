@@ -1,5 +1,4 @@
-//! Moves that somebody asks for, and those that a cable or a failed start asks for, beside a Heartbeat.
-//! Not here: joining, dying and leaving.
+//! Tests of moves to and from a legacy peer, caused by an operator, a carrier loss or a failed start.
 
 use super::*;
 use crate::{Answer, Ask, AskId, Which};
@@ -23,7 +22,7 @@ fn standby_is_answered_when_the_other_side_has_it() {
     b.says(ask(Hold::All, "other"));
     assert_eq!(b.work(), [(JobKind::Stop, MINE)]);
     assert_eq!(b.answered, []);
-    // The original sends these two in inverted order (6.5).
+    // Heartbeat sends these two messages in reverse order.
     let done = b.frame(b.number + 1, ask(Hold::All, "done"));
     let held = b.frame(b.number + 2, report(Hold::All, true));
     b.number += 2;
@@ -58,7 +57,7 @@ fn a_request_that_nobody_answers_changes_nothing_and_says_so() {
     asked(&mut b, Ask::Takeover { which: Which::Foreign });
     assert_eq!(b.resources().last(), Some(&Body::Takeover { hold: Hold::Foreign }));
     b.pass_beating(11);
-    assert!(refused(&b).contains("did not give it"), "{:?}", b.answered);
+    assert!(refused(&b).contains("did not release the group"), "{:?}", b.answered);
 }
 
 #[test]
@@ -219,7 +218,7 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
     assert_eq!(b.work(), []);
     b.says(Body::IpRequestReply { key: key(), we_own: false, ok: true });
     assert_eq!(b.work(), [(JobKind::Start, MINE)]);
-    // It asks for its own, which we do not hold: the answer comes at once.
+    // The peer requests its own group, which does not run here, so the response is immediate.
     let theirs = || THEIRS.to_owned();
     b.says(Body::IpRequest { key: theirs() });
     assert_eq!(b.resources(), [Body::IpRequestReply { key: theirs(), we_own: false, ok: true }]);
@@ -227,7 +226,7 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
     let Some(Answer::Status(status)) = b.answered.last() else { panic!("no status") };
     let owners: Vec<_> = status.groups.iter().map(|g| g.owners.clone()).collect();
     assert_eq!(owners, [[name("a")], [name("b")]]);
-    // Ours it cannot ask for.
+    // A request for a group whose home is this node is ignored.
     b.says(Body::IpRequest { key: key() });
     assert_eq!((b.work(), b.resources()), (vec![], vec![]));
     b.dies();

@@ -1,5 +1,4 @@
-//! ipfail beside a Heartbeat: the node that reaches fewer ping nodes gives up, once it is sure.
-//! Not here: sending pings.
+//! Tests of the ipfail protocol with a legacy peer: the node that reaches fewer ping nodes releases its groups.
 
 use super::*;
 use crate::Event;

@@ -1,5 +1,4 @@
-//! What becomes of what a core wants: hands, wires and neighbours of the tests.
-//! Not here: when it ends (passing.rs).
+//! Executes the outputs of a core in the simulated cluster.
 
 use super::{Happening, World, millis, secs};
 use crate::{Event, JobKind, NodeName, Output, Question};
@@ -16,10 +15,10 @@ impl World {
                 let generation = self.nodes[me].generation;
                 let span = if job.kind == JobKind::Start { millis(30) } else { millis(20) };
                 let node = self.nodes.get_mut(me).unwrap();
-                // From the first moment of a start something of the group runs.
+                // The group counts as running from the beginning of its start.
                 node.runs |= job.kind == JobKind::Start;
                 if job.kind != JobKind::Announce {
-                    // It replaces the one before.
+                    // A new job replaces the running one.
                     node.job = Some(job.id);
                     node.addresses_first = job.addresses_first;
                 }
@@ -36,7 +35,7 @@ impl World {
             | Output::Question(
                 Question::Folder { .. } | Question::Challenge { .. } | Question::Right { .. } | Question::Fence { .. },
             ) => {
-                panic!("{me}: this world has no third voice")
+                panic!("{me}: this test cluster has no quorum")
             }
             Output::Remember { generation } => self.nodes.get_mut(me).unwrap().remembered = generation.0,
             Output::Exit => self.nodes.get_mut(me).unwrap().core = None,

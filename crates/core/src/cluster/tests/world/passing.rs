@@ -1,5 +1,4 @@
-//! How time passes in the world of the tests: from one happening to the next, with the holders counted in between.
-//! Not here: what the tests do to the world.
+//! Advances the simulated cluster from event to event, and measures outages and split brains.
 
 use super::{Happening, World, name, secs};
 use crate::cluster::Cluster;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl World {
-    /// Both up, a serving, all quiet.
+    /// Returns a settled cluster in which a runs the group.
     pub fn settled(names: &[&str]) -> World {
         let mut world = World::new(names);
         world.settle(secs(30));
@@ -67,7 +66,7 @@ impl World {
     }
 
     fn happen(&mut self) {
-        // What follows from these in the same moment comes after everybody has woken.
+        // Events that these events queue for the same instant are handled after all nodes have woken.
         let last = (self.now, self.count);
         while let Some(due) = self.queue.first_entry().filter(|next| *next.key() <= last) {
             match due.remove() {
@@ -101,7 +100,7 @@ impl World {
         }
     }
 
-    /// A router and a neighbour are asked on each interface, once a second.
+    /// Delivers the probe results of a router and a neighbour on each interface, once a second.
     fn look_around(&mut self, by: NodeName) {
         let host = |id, router, silent: &BTreeSet<NodeName>| Outsider {
             id,
@@ -218,7 +217,7 @@ impl World {
         self.nodes[&name(text)].core.is_some() && self.here(text) == ClaimState::Running && self.holders() == [text]
     }
 
-    /// When a node said anything.
+    /// Returns the send times of a node's messages.
     pub fn said(&self, text: &str) -> Vec<Moment> {
         self.nodes[&name(text)].said.clone()
     }
@@ -228,7 +227,8 @@ impl World {
     }
 }
 
-/// What a version without planned restarts would have said: it names the newest number that it heard, whatever that was.
+/// Rewrites a heartbeat as a version without planned restarts would send it. That version acknowledges messages of any
+/// kind.
 pub fn in_earlier_words(message: &Message, speaker: &Cluster) -> Message {
     let mut message = message.clone();
     if let Body::Status { beat: Some(beat), .. } = &mut message.body {

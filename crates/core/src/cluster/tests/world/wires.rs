@@ -1,5 +1,4 @@
-//! Cables that are pulled, and links that are cut without anybody's carrier.
-//! Not here: what the nodes make of it.
+//! Network faults of the simulated cluster: carrier loss and partitions.
 
 use super::{LINKS, World, name};
 use crate::{Input, NodeName};
@@ -26,7 +25,7 @@ impl World {
         self.cut.extend(LINKS.map(|link| (name(from), name(to), link)));
     }
 
-    /// Cuts or mends every link between two nodes, in both directions, carriers untouched.
+    /// Cuts or restores every link between two nodes, in both directions, without changing any carrier.
     pub fn partition(&mut self, a: &str, b: &str, cut: bool) {
         for (from, to) in [(a, b), (b, a)] {
             for link in LINKS {

@@ -1,0 +1,73 @@
+//! Keeps the wording of messages out of a replay, so that a recording still matches after a message is reworded.
+
+use systole_core::output::{FenceStep, GroupChange};
+use systole_core::record::Turn;
+use systole_core::{Answer, Cluster, Event, GroupId, Output, Status};
+
+/// Returns the output with every sentence of the core emptied. Whether a sentence is present at all is preserved.
+pub(super) fn without_wording(output: &Output) -> Output {
+    let mut output = output.clone();
+    match &mut output {
+        Output::Tell(
+            Event::Group { why: text, .. }
+            | Event::Rule { why: text, .. }
+            | Event::Fence { step: FenceStep::Failed { why: text }, .. }
+            | Event::AssertionFailed { what: text, .. },
+        )
+        | Output::Answer { answer: Answer::Done { said: text } | Answer::Refused { why: text }, .. } => text.clear(),
+        Output::Answer { answer: Answer::Status(status), .. } => clear_status(status),
+        _ => {}
+    }
+    output
+}
+
+fn clear_status(status: &mut Status) {
+    let mut texts: Vec<&mut String> = status.media.iter_mut().map(|link| &mut link.detail).collect();
+    if let Some(quorum) = &mut status.voices {
+        texts.extend(quorum.voices.iter_mut().filter_map(|voter| voter.trouble.as_mut()));
+    }
+    for group in &mut status.groups {
+        texts.push(&mut group.why);
+        texts.extend(group.left_failed.as_mut());
+        texts.extend(group.follows.as_mut().map(|follows| &mut follows.said));
+        if let Some(replica) = &mut group.copy {
+            texts.extend([&mut replica.frozen, &mut replica.outdated, &mut replica.trouble].into_iter().flatten());
+        }
+    }
+    texts.into_iter().for_each(String::clear);
+}
+
+/// The refusals in a recording's snapshot that are still in the wording of the version that wrote it.
+///
+/// The core does not log the same refusal twice in a row. It would take a reworded refusal for a new one and log it,
+/// where the recorded node stayed quiet. So each refusal of the snapshot may be translated once.
+pub(super) struct RecordedRefusals(Vec<(GroupId, String)>);
+
+impl RecordedRefusals {
+    pub(super) fn of(snapshot: &Cluster) -> Self {
+        Self(snapshot.logged_refusals())
+    }
+
+    /// Translates the refusals that the core would repeat in the turn `recorded`, before that turn is replayed.
+    pub(super) fn translate(&mut self, cluster: &mut Cluster, recorded: &Turn) {
+        self.0.retain(|refusal| cluster.logged_refusals().contains(refusal));
+        if self.0.is_empty() {
+            return;
+        }
+        let trial = Turn::take(&mut cluster.clone(), recorded.at, recorded.input.clone());
+        for (group, reworded) in refusals(&trial) {
+            if refusals(recorded).all(|(logged, _)| logged != group)
+                && let Some(index) = self.0.iter().position(|(known, _)| *known == group)
+            {
+                cluster.reword_refusal(group, &self.0.remove(index).1, reworded);
+            }
+        }
+    }
+}
+
+fn refusals(turn: &Turn) -> impl Iterator<Item = (GroupId, &str)> {
+    turn.outputs.iter().filter_map(|output| match output {
+        Output::Tell(Event::Group { group, change: GroupChange::Refused, why, .. }) => Some((*group, why.as_str())),
+        _ => None,
+    })
+}
