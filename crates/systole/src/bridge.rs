@@ -1,5 +1,4 @@
-//! What crosses the socket between heart and hands: one JSON line a message, both ways.
-//! Here are the types, their encoding and heart's framing; not the sockets, not what is done with them.
+//! The protocol between the heart and hands processes: one JSON line per message, in both directions.
 
 use crate::protocol::{Finding, FindingKey};
 use serde::{Deserialize, Serialize};
@@ -14,71 +13,71 @@ use systole_core::{
     LinkName, Message, NodeName, Observed, Pause, Sequence, Uuid,
 };
 
-/// No line is longer: a status of a full cluster with a thousand groups stays well below.
+/// The maximum length of a line. The status of a cluster with a thousand groups stays well below it.
 pub const LINE_MAX: usize = 1 << 20;
 
-/// From heart to hands.
+/// A message from the heart process to the hands process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ToHands {
-    /// Always first: what to run by.
+    /// The configuration. Always the first message.
     Begin(Box<Begin>),
     Errand(Errand),
-    /// Ask within the given time whether the machine of a node is there, by its own addresses; `Reply::Examined` comes back.
+    /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `Reply::Examined`.
     Examine {
         node: NodeName,
         addresses: Vec<IpAddr>,
         span_ms: u64,
     },
-    /// Ask all the time who outside the cluster answers on these interfaces, until this is said again; `Reply::Outside` comes
-    /// back after each round.
+    /// Keep probing the neighbours on these interfaces until the next such message. Each round yields a
+    /// `Reply::Outside`.
     LookOutside {
         interfaces: Vec<String>,
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
     },
-    /// Take the pulse of the machine with these addresses, until this is said again; `Reply::Pulse` comes back at each change.
+    /// Run the host probe on these addresses until the next such message. Each change yields a `Reply::Pulse`.
     Pulse {
         node: NodeName,
         links: Vec<LinkName>,
         addresses: Vec<IpAddr>,
     },
-    /// Ask the folder of `#@ witness`; `Reply::Folder` comes back.
+    /// Read or renew the lease in the witness store. The response is `Reply::Folder`.
     Folder {
         create: Option<Creation>,
     },
-    /// Write a challenge to that folder, or verify one; `Reply::Challenged` comes back.
+    /// Write a challenge to the witness store, or verify one. The response is `Reply::Challenged`.
     Challenge {
         step: ChallengeStep,
     },
-    /// Ask that folder for the right of a copy; `Reply::Right` comes back.
+    /// Request a write grant from the witness store. The response is `Reply::Right`.
     Right {
         copy: GroupId,
         number: u64,
     },
-    /// Ask the devices of `#@ fence`; `Reply::Fenced` comes back.
+    /// Fence a node, or only query its power state. The response is `Reply::Fenced`.
     Fence {
         node: NodeName,
         shoot: bool,
     },
-    /// A fact for logs and history; `at_ms` is wall-clock milliseconds since 1970.
+    /// An event for the log and the history. `at_ms` is Unix time in milliseconds.
     Tell {
         at_ms: u64,
         event: Event,
     },
-    /// The facts of the start or stop of a group that was told of last, for `systole why`.
+    /// The evidence behind the group's last reported start or stop, for `systole why`.
     Decided {
         group: GroupId,
         decision: Decision,
     },
-    /// A plain line for the log, for what is no event (start-up, media).
+    /// A log line that belongs to no event, such as a start-up message.
     Log {
         level: Level,
         text: String,
     },
-    /// Something is amiss on this node until it is resolved, or this heart ends.
+    /// A finding, which lasts until it is resolved or the heart process exits.
     Found(Finding),
-    /// The finding about that has ended.
+    /// The finding with this key is resolved.
     Resolved {
         about: FindingKey,
     },
@@ -88,11 +87,11 @@ pub enum ToHands {
         id: AskId,
         answer: Answer,
     },
-    /// Keep this on disk (generation file).
+    /// Persist the generation.
     Remember {
         generation: u64,
     },
-    /// Keep on disk how far a peer was heard, and what it could not stop (`peers` in the state directory).
+    /// Persist a peer's sequence number and the groups that it failed to stop (state file `peers`).
     RememberPeer {
         node: NodeName,
         generation: Generation,
@@ -100,121 +99,121 @@ pub enum ToHands {
         #[serde(default)]
         unstopped: BTreeSet<GroupId>,
     },
-    /// Add to the book of a peer's silences (`silences` in the state directory); [`Input::Gaps`] comes back.
+    /// Add to a peer's heartbeat gap statistics (state file `silences`). The response is [`Input::Gaps`].
     RememberGaps {
         node: NodeName,
         observed: Observed,
     },
-    /// Keep on disk what is known of a maintenance (`maintenance` in the state directory).
+    /// Persist the maintenance state (state file `maintenance`).
     RememberPause {
         pause: Pause,
     },
-    /// Keep it on disk (`rule` in the state directory); [`Input::RuleWritten`] comes back.
+    /// Persist the quorum rule (state file `rule`). The response is [`Input::RuleWritten`].
     RememberRule(Agreed),
-    /// Keep them on disk (`rights` in the state directory); [`Input::RightsWritten`] comes back.
+    /// Persist the write grants (state file `rights`). The response is [`Input::RightsWritten`].
     RememberRights(Vec<(GroupId, Record)>),
-    /// Keep them for the next daemon (`periods` in the run directory).
+    /// Save the groups' uptimes and downtimes for the next daemon (`periods` in the run directory).
     RememberPeriods(Periods),
-    /// Should heart die without a word: what to say in its name once everything is released. Each replaces the one
-    /// before; nothing to say is an empty one.
+    /// The goodbye to send to the peers if the heart process crashes, once all resources are stopped. Replaces the
+    /// previous one, and may be empty.
     LastWords {
         messages: Vec<Message>,
-        /// What heart drew for its sealed frames. It stands in each of them, so it is no secret.
+        /// The random session id of encrypted frames. Every frame contains it, so it is not secret.
         #[serde(default)]
         life: u64,
     },
-    /// Another node's hands asks for lines of our configuration, or answers: `AskLines` or `Lines`.
+    /// A message from a peer's hands process: `AskLines` or `Lines`.
     Lines {
         from: NodeName,
         body: Body,
     },
-    /// The answer to `ReadKeys`: what frames prove from now on, or why the keys stay as they are.
+    /// The response to `ReadKeys`: the new protection of heartbeats, or why the old keys stay in use.
     Keys {
         read: Result<Option<Protection>, String>,
     },
-    /// Say that you are there; who does not for long is taken to hang.
+    /// A liveness check. A process that does not respond in time is considered hung.
     Hello,
-    /// Heart is about to end in good order; hands ends when everything before this is written.
+    /// The heart process is exiting cleanly. The hands process exits after flushing all earlier messages.
     End,
 }
 
-/// What heart wants done with the groups of this node.
+/// A request to act on the groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Errand {
     Do(Job),
-    /// The addresses of these groups may stay for a lifetime after `since_ns` (monotonic clock), the moment of the last
-    /// beat. Said again and again while heart runs; what is not said any more, the kernel takes away by itself.
+    /// Renew the addresses of these groups for one address lifetime from `since_ns`, the monotonic time of the last
+    /// heartbeat. The kernel removes an address that is not renewed.
     Keep {
         groups: Vec<GroupId>,
         since_ns: u64,
     },
-    /// Maintenance: for the given time from that moment, these groups keep running and keep their addresses, even if heart
-    /// ends without a word. Said before each `Keep`; no groups: it is over.
+    /// Keep these groups and their addresses up for `lifetime_s` from `since_ns`, even if the heart process crashes.
+    /// Precedes each `Keep` during maintenance. An empty list ends maintenance.
     Maintain {
         groups: Vec<GroupId>,
         since_ns: u64,
         lifetime_s: u32,
     },
-    /// Heart ends and comes back: the addresses of these groups may stay for the given time after that moment, and `End`
-    /// follows. Everything runs on.
+    /// The daemon is restarting: keep everything running, and the addresses up for `lifetime_s` from `since_ns`. `End`
+    /// follows.
     Leave {
         groups: Vec<GroupId>,
         since_ns: u64,
         lifetime_s: u32,
     },
-    /// The addresses of these groups are off, while the rest of them runs on. Those that were named before come back.
+    /// Remove the addresses of these groups but keep their services running. Groups that are no longer listed get
+    /// theirs back.
     Withhold {
         groups: Vec<GroupId>,
     },
-    /// Make this of the copy of a group; [`Input::Sighted`] comes back at each change.
+    /// Bring the replica of a group into this role. Each change of its state yields an [`Input::Sighted`].
     Steer {
         group: GroupId,
         steer: Steer,
     },
-    /// Ask the wire within the given time which machines have the addresses of a group; `Reply::Probed` comes
-    /// back.
+    /// Send ARP probes for the group's addresses for `span_ms`. The response is `Reply::Probed`.
     Probe {
         group: GroupId,
         span_ms: u64,
     },
 }
 
-/// The first line.
+/// The start-up message, with everything that the hands process needs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Begin {
     pub configuration: Configuration,
     pub state_dir: std::path::PathBuf,
     pub run_dir: std::path::PathBuf,
-    /// Where the three files lie; the usual place where nothing is said.
+    /// The configuration directory, or `None` for the default.
     #[serde(default)]
     pub config_dir: Option<std::path::PathBuf>,
     pub log: LogTarget,
-    /// The identity of this node and the generation in force, to keep on disk.
+    /// The UUID and current generation of this node, to be persisted.
     pub life: (Uuid, Generation),
-    /// Process id of heart, for log lines.
+    /// The pid of the heart process, for log lines.
     pub heart_pid: u32,
-    /// True when hands is started again beside a heart that already runs.
+    /// True if only the hands process was restarted.
     pub again: bool,
-    /// Directory for the recording of this node; none is made without.
+    /// The directory for recordings. `None` disables recording.
     #[serde(default)]
     pub record: Option<std::path::PathBuf>,
-    /// The files that it runs by lie in the state directory.
+    /// True if a copy of the running configuration was saved in the state directory.
     #[serde(default)]
     pub accepted: bool,
-    /// What heart knows to be amiss.
+    /// The open findings of the heart process.
     #[serde(default)]
     pub found: Vec<Finding>,
 }
 
-/// How a line of the recording begins on the bridge; a closing brace ends it. Beside [`ToHands`], so that hands can
-/// write what is between to the file as it is.
+/// The prefix of a recording entry, which a closing brace ends. Entries bypass [`ToHands`], so that the hands process
+/// can write them to the file without parsing them.
 const RECORD: &[u8] = b"{\"record\":";
 
-/// A line of the recording as it goes to hands, newline included.
+/// Encodes a recording entry for the bridge, including the newline.
 ///
 /// # Errors
-/// Longer than a line may be.
+/// Fails if the result exceeds [`LINE_MAX`].
 pub fn record_line(entry: &Entry) -> std::io::Result<Vec<u8>> {
     let mut line = RECORD.to_vec();
     serde_json::to_writer(&mut line, entry)?;
@@ -226,30 +225,31 @@ pub fn record_line(entry: &Entry) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// The line of the recording in a line from heart, if it is one.
+/// Extracts the recording entry from a bridge line, if it contains one.
 pub fn recorded(line: &[u8]) -> Option<&[u8]> {
     line.strip_prefix(RECORD)?.strip_suffix(b"}")
 }
 
-/// From hands to heart.
+/// A message from the hands process to the heart process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ToHeart {
-    /// Hands has looked at every group and takes jobs.
+    /// Every group has been inspected, and jobs are accepted.
     Ready { found: Vec<(GroupId, Condition)> },
-    /// What the previous daemon left; said before `Ready`.
+    /// The uptimes and downtimes that the previous daemon saved. Sent before `Ready`.
     Periods(Periods),
-    /// The core hears it as it is.
+    /// An input that is passed to the core unchanged.
     News(Input),
-    /// The addresses of a group need these interfaces here; `lacks` says why one of them belongs nowhere yet.
+    /// The interfaces that a group's addresses need on this node. `lacks` explains an address that has no interface
+    /// yet.
     Placed { group: GroupId, interfaces: Vec<String>, lacks: Option<String> },
-    /// This node has other addresses of its own on that interface than before.
+    /// The node's own addresses on this interface have changed.
     Readdressed { interface: String },
-    /// After `End`: what is under maintenance runs on, and hands with it. Heart need not wait.
+    /// A response to `End`: the hands process stays with the groups under maintenance, so do not wait for it to exit.
     Stays,
-    /// Say that to the hands of another node: `AskLines` or `Lines`.
+    /// Relay `AskLines` or `Lines` to a peer's hands process.
     Lines { to: NodeName, body: Body },
-    /// Read authkeys anew; `Keys` comes back. No key crosses this socket.
+    /// Reload authkeys. The response is `Keys`. No key crosses this socket.
     ReadKeys,
     /// The answer to `Hello`.
     Here,
@@ -257,18 +257,18 @@ pub enum ToHeart {
     RecordAgain { lost: u64 },
 }
 
-/// Takes all whole lines out of what came from hands; what follows the last newline stays. `None` when a line is senseless
-/// or too long: a hands that writes that is of no use.
+/// Removes and parses all complete lines in `incoming`. Returns `None` if a line is malformed or too long, which means
+/// that the hands process is broken.
 pub fn take_lines(incoming: &mut Vec<u8>) -> Option<Vec<ToHeart>> {
     let whole = incoming.iter().rposition(|b| *b == b'\n').map_or(0, |last| last + 1);
     let lines = incoming.get(..whole).unwrap_or_default().split_inclusive(|b| *b == b'\n');
     let said = lines.map(|line| serde_json::from_slice(line).ok()).collect();
-    // Once for all lines: taken out one by one, a full buffer of short ones would hold heart for seconds.
+    // Drain once: draining line by line would block the heart process for seconds on a full buffer of short lines.
     incoming.drain(..whole);
     if incoming.len() > LINE_MAX { None } else { said }
 }
 
-/// As in Heartbeat's log lines.
+/// A log level, as in Heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Level {

@@ -1,15 +1,14 @@
-//! Exit statuses of the commands; their sentences stand beside the commands in mod.rs.
-//! Not here: those of the old names, which are Heartbeat's.
+//! Exit statuses of the `systole` commands. Heartbeat's tools keep their own.
 
-/// `status`: something is amiss, the services run.
+/// `status`: the services run, but there is a problem.
 pub const DEGRADED: u8 = 1;
-/// An act was refused or failed.
+/// An action was refused or failed.
 pub const REFUSED: u8 = 1;
-/// `status`: a group is not served.
+/// `status`: a group is down.
 pub const DOWN: u8 = 2;
-/// `diff`: the files of some node differ.
+/// `diff`: the configuration of a node differs.
 pub const DIFFERENT: u8 = 1;
-/// `diff`: of some node it is not known.
+/// `diff`: the configuration of a node could not be fetched.
 pub const UNKNOWN: u8 = 2;
 /// No daemon answers on this machine.
 pub const NO_DAEMON: u8 = 3;

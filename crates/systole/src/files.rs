@@ -1,6 +1,5 @@
-//! By which files a daemon starts: those of its directory, and where one of them is wrong, those by which it ran last. A service that
-//! people count on does not stay down for a typing error that nobody saw until the next boot.
-//! Not here: what is right (systole-config), keeping the accepted ones (state/accepted.rs).
+//! Loads the configuration for a daemon. If it has errors, the last valid one is used, so that a typo which goes
+//! unnoticed until the next boot causes no outage. See state/accepted.rs for the saved copies.
 
 pub mod keys;
 
@@ -12,16 +11,16 @@ use std::path::Path;
 use systole_config::{Configuration, Diagnostic, FileKind, Severity, SourceFile, Sources, Unreadable};
 use systole_wire::Keys;
 
-/// What a daemon starts by.
+/// A valid configuration with its keys and source files.
 pub struct Files {
     pub configuration: Configuration,
     pub keys: Keys,
     pub sources: Sources,
-    /// Why it is not by those of its directory, and what to do.
+    /// Set if the last valid configuration is used as a fallback: the reason and the fix.
     pub instead: Option<String>,
 }
 
-/// What came of looking: the findings are those of the directory, whatever is started by.
+/// The result of loading. The diagnostics describe the configuration directory, even if the fallback is used.
 pub struct Looked {
     pub found: Vec<Diagnostic>,
     pub files: Result<Files, LoadError>,
@@ -48,7 +47,7 @@ pub fn look(paths: &Paths) -> Looked {
         }
         let error = |found: &&Diagnostic| found.severity == Severity::Error;
         let wrong = |kinds: &[FileKind]| found.iter().filter(error).any(|found| kinds.contains(&found.file));
-        // The one names the nodes of the other.
+        // haresources refers to the nodes in ha.cf, so the two files fall back together.
         let lines = wrong(&[FileKind::HaCf, FileKind::Haresources]);
         let keys = wrong(&[FileKind::Authkeys]) || !lines;
         let older = |wrong: bool, name, file| if wrong { as_accepted(paths, name, file) } else { Some(file) };
@@ -77,7 +76,7 @@ fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files,
     (reading.diagnostics, files)
 }
 
-/// A sentence to append. Nothing for a missing file or right, where it cannot help.
+/// Returns a hint to append to an error. Empty if a file is missing or unreadable, which `--fix` cannot repair.
 pub fn offer_to_fix(found: &[Diagnostic]) -> &'static str {
     let unread = found.iter().any(|found| matches!(found.code, "file-missing" | "file-unreadable"));
     if unread { "" } else { " `systole check --fix` can fix most errors." }
@@ -85,17 +84,17 @@ pub fn offer_to_fix(found: &[Diagnostic]) -> &'static str {
 
 type Source = Result<SourceFile, Unreadable>;
 
-/// The accepted text, as if it stood in the file: its place matters, too.
+/// Returns the last valid content of a file under the original path, because the path affects how it is interpreted.
 fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {
     let text = accepted::text(&paths.state_dir, name)?;
     let path = file.map_or_else(|unreadable| unreadable.path, |file| file.path);
     Some(Ok(SourceFile { path, text: text.into(), mode: 0o600, uid: rustix::process::geteuid().as_raw() }))
 }
 
-/// The explanation for the administrator.
+/// Explains to the operator why the fallback is used.
 fn instead(found: &[Diagnostic], why: &LoadError, paths: &Paths) -> String {
     let errors: Vec<&Diagnostic> = found.iter().filter(|found| found.severity == Severity::Error).collect();
-    // What is missing in a file mostly stands in a line that is misspelt.
+    // Prefer an error with a line number: a missing directive is usually caused by a misspelt line.
     let Some(first) = errors.iter().find(|error| error.place.is_some()).or(errors.first()) else {
         return format!("this node uses its last valid keys: {why}. Fix authkeys, then run: systole reload");
     };

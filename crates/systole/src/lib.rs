@@ -1,21 +1,22 @@
-//! One executable for everything: `systoled` (heart and hands), `systole` and, by the name it is called as, the old tools.
-//! Here is only the choice which of them runs. As a library it is built beside the last of its dependencies, a program after them.
+//! The multi-call executable: `systoled`, `systole` and Heartbeat's tools, selected by the name it is invoked with.
+//!
+//! The code is a library so that Cargo can compile it in parallel with its last dependencies.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;
 
-// What tests say is kept by the standard ones.
+// Tests use the standard macros, whose output the test harness captures.
 #[cfg(not(test))]
 #[macro_use]
 mod say;
 
-// The commands start heart, hands and a witness. These know neither the commands nor each other.
+// The commands start the three processes, which depend neither on the commands nor on each other.
 mod ctl;
 mod hands;
 mod heart;
 mod witness;
 
-// The common floor, which knows none of them.
+// Shared modules, which depend on none of the above.
 mod bridge;
 mod exit;
 mod files;
@@ -39,7 +40,7 @@ const VERSION: &str = match option_env!("SYSTOLE_VERSION") {
     None => env!("CARGO_PKG_VERSION"),
 };
 
-/// Runs what the first word of the command line names.
+/// Runs the program that `argv[0]` names.
 pub fn main() -> ExitCode {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The executable. What it does is in the library.
+//! The entry point of the executable.
 #![forbid(unsafe_code)]
 
 fn main() -> std::process::ExitCode {

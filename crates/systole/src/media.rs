@@ -1,5 +1,5 @@
-//! The media of ha.cf as one: opened when they can be, reopened when they failed, all sent to, all listened to.
-//! Not here: what is said; a medium that cannot open never ends the node and never delays another one.
+//! Sends and receives on all heartbeat links in ha.cf. A link that fails is reopened, and never stops the node or
+//! delays another link.
 
 pub mod background;
 mod opening;
@@ -28,9 +28,9 @@ use systole_sys::udp::{Batch, Received, UdpLink};
 use systole_sys::wait;
 use systole_wire::{Heard, Reject, Session, Written};
 
-/// Datagrams taken from one medium in one go, so that a flood on it cannot starve the others.
+/// The most datagrams read from one link at once, so that a flood cannot starve the others.
 const BURST: usize = 256;
-/// And as many bytes: the digest of one long datagram costs as much as those of two hundred beats.
+/// The most bytes read at once. Authenticating one long datagram costs as much as two hundred heartbeats.
 const BURST_BYTES: usize = 256 * 1024;
 
 /// Why a link cannot be opened, or a host cannot be resolved.
@@ -57,25 +57,25 @@ pub enum LinkError {
 pub struct Media {
     slots: Vec<Slot>,
     batch: Batch,
-    /// The last datagram sent: broadcasts come back to us, and need no digest to be known as ours.
+    /// The last datagram sent, to recognise our own broadcasts without authenticating them.
     last_sent: Vec<u8>,
     senders: Senders,
-    /// Whether the other machine can refuse at all: on networks that are all unicast.
+    /// True if "port unreachable" errors are meaningful, which requires all network links to be unicast.
     hears_refusals: bool,
     bell: Bell,
     fallback: Fallback,
-    /// The addresses of haresources: of the networks of an interface theirs counts last.
+    /// The service addresses. Their subnets are the last choice for an interface's broadcast address.
     services: Vec<IpAddr>,
 }
 
-/// One frame that came.
+/// A received frame.
 pub struct Arrival {
     pub link: LinkName,
-    /// The address of its sender; a serial line has none.
+    /// The source address, or `None` on a serial link.
     pub from: Option<IpAddr>,
-    /// When the kernel took it in; on a serial line, when it was read.
+    /// The kernel's receive time or, on a serial link, the time of reading.
     pub at_ns: u64,
-    /// Its message if it has one for us, or why it was refused and whose it seems to be.
+    /// The decoded message, if any, or the reason for rejection and the apparent sender.
     pub read: Result<Option<Heard>, (Reject, Option<Refused>)>,
 }
 
@@ -83,15 +83,14 @@ struct Slot {
     medium: Medium,
     link: LinkName,
     line: Line,
-    /// Why it does not work; nothing while it does, or was not tried yet.
+    /// The last error. `None` if the link works or has not been tried.
     fault: Option<String>,
     retry_at_ns: u64,
-    /// What its cable was last said to tell of the other machine's power; nothing before a serial line has opened.
+    /// The peer's power state as last reported to the core. `None` until a serial link has opened.
     power: Option<Power>,
-    /// Opened once more, beside the one in use: the addresses of its interface have changed, or the other machine has another one by
-    /// now, and it may go elsewhere.
+    /// A replacement socket being opened, because the interface's or the peer's address may have changed.
     again: Option<Background<Line>>,
-    /// When the name of the other machine is looked up again.
+    /// When to resolve the peer's name again.
     look_at_ns: u64,
 }
 
@@ -102,7 +101,7 @@ enum Line {
     Serial(Box<SerialLine>),
 }
 
-/// A medium opened or failed.
+/// A link has opened or failed.
 pub struct Change {
     pub link: LinkName,
     pub open: bool,
@@ -110,7 +109,7 @@ pub struct Change {
 }
 
 impl Media {
-    /// The bell rings when one has been opened.
+    /// Creates the links, all closed. `bell` is signalled when an attempt to open one finishes.
     pub fn new(configuration: &Configuration, fallback: Fallback, bell: Bell) -> Media {
         let slot = |m: &Medium| Slot {
             medium: m.clone(),
@@ -143,7 +142,7 @@ impl Media {
         })
     }
 
-    /// Takes what has arrived on one medium.
+    /// Reads the frames that have arrived on one link.
     pub fn receive(&mut self, index: usize, session: &mut Session, arrivals: &mut Vec<Arrival>) -> Option<Change> {
         let Media { slots, batch, last_sent, senders, .. } = self;
         let slot = slots.get_mut(index)?;
@@ -173,7 +172,7 @@ impl Media {
         self.slots.iter().any(|slot| matches!(slot.line, Line::Serial(_)))
     }
 
-    /// Sends one frame on every open medium, each in its form; on serial lines only if it was written for them.
+    /// Sends a frame on every open link. Serial links are skipped unless the frame has a serial encoding.
     pub fn send(&mut self, Written { datagram, line: text, .. }: Written, weight: Weight, now_ns: u64) -> Vec<Change> {
         self.last_sent = datagram;
         let mut changes = Vec::new();
@@ -195,7 +194,7 @@ impl Media {
         changes
     }
 
-    /// Goes on with serial lines that could not take everything.
+    /// Continues writing to serial links that have a backlog.
     pub fn flush_all(&mut self, now_ns: u64) -> Vec<Change> {
         (0..self.slots.len()).filter_map(|i| self.flush(i, now_ns)).collect()
     }
@@ -217,35 +216,37 @@ impl Media {
         }
     }
 
-    /// Links on which the other machine has said, since the last look, that no daemon is there.
+    /// Returns the links that received "port unreachable" since the last call, which means that no daemon runs on the
+    /// peer.
     pub fn refused(&self) -> Vec<LinkName> {
         let refused = |s: &&Slot| matches!(&s.line, Line::Udp(link) if link.was_refused());
-        // What is kept is taken in any case, so that it does not pile up.
-        self.slots.iter().filter(refused).filter(|_| self.hears_refusals).map(|s| s.link.clone()).collect()
+        // Always drain the error queues, so that they do not fill up.
+        let links = self.slots.iter().filter(refused).map(|s| s.link.clone()).collect();
+        if self.hears_refusals { links } else { Vec::new() }
     }
 
-    /// From where that node was heard, or all others were.
+    /// Returns the known source addresses of one peer, or of all.
     pub fn addresses_of(&self, node: Option<&NodeName>) -> Vec<IpAddr> {
         self.senders.of(node)
     }
 
-    /// Nothing put in waits for a line any more.
+    /// Returns true if no serial link has a backlog.
     pub fn is_flushed(&self) -> bool {
         self.slots.iter().all(|s| !matches!(&s.line, Line::Serial(line) if !line.is_empty()))
     }
 
-    /// The next moment at which something here wants to be tried again.
+    /// Returns the time of the next retry.
     pub fn next_wake_ns(&self, now_ns: u64) -> Option<u64> {
         let wake = |s: &Slot| match &s.line {
             Line::Closed => Some(s.retry_at_ns),
             Line::Serial(line) => line.next_look_ns(now_ns),
-            // The bell rings.
+            // A file descriptor wakes the loop for these.
             Line::Opening(_) | Line::Udp(_) => None,
         };
         self.slots.iter().filter_map(wake).min()
     }
 
-    /// An interface went away: whatever was bound to it is deaf from now on, also if one of that name comes back.
+    /// Closes the links on a removed interface. Their sockets would stay dead even if the name reappeared.
     pub fn device_gone(&mut self, device: &str) -> Vec<Change> {
         let hit = |s: &Slot| s.medium.device() == Some(device) && !matches!(s.line, Line::Closed);
         let indexes: Vec<usize> = (0..self.slots.len()).filter(|i| self.slots.get(*i).is_some_and(hit)).collect();
@@ -256,7 +257,8 @@ impl Media {
         let slot = &mut self.slots[index];
         let line = std::mem::replace(&mut slot.line, Line::Closed);
         if matches!(slot.medium, Medium::Mcast { .. } | Medium::Mcast6 { .. }) && matches!(line, Line::Udp(_)) {
-            // To leave its group the kernel takes a lock that a driver may hold for seconds.
+            // Close in the background: leaving a multicast group takes a kernel lock that a driver may hold for
+            // seconds.
             let _ = Background::begin(None, move || {
                 drop(line);
                 io::Result::Ok(())
@@ -264,7 +266,7 @@ impl Media {
         }
         (slot.again, slot.fault) = (None, Some(why));
         let device = slot.medium.device().map(str::to_owned);
-        // Those that shared its receiving socket must open anew as well.
+        // Links that shared the receiving socket must be reopened too.
         for other in self.slots.iter_mut().filter(|s| device.is_some() && s.medium.device() == device.as_deref()) {
             if matches!(&other.line, Line::Udp(link) if !link.receives()) {
                 other.line = Line::Closed;
@@ -273,7 +275,8 @@ impl Media {
         self.change(index)
     }
 
-    /// What is to be said of the link of this medium: several media of one interface are one link, open while any of them is.
+    /// Returns the link state for the core. All media on one interface form one link, which is open while any of them
+    /// is.
     fn change(&self, index: usize) -> Change {
         let link = self.slots[index].link.clone();
         let beside: Vec<&Slot> = self.slots.iter().filter(|slot| slot.link == link).collect();

@@ -1,18 +1,19 @@
-//! Where things lie on a machine, and the options that move them.
-//! Not here: reading any of it.
+//! The default directories and the command-line options that override them.
 
 use clap::Args;
 use std::path::{Path, PathBuf};
 
-/// The three files.
+/// The configuration files.
 const FILES: [&str; 3] = ["ha.cf", "haresources", "authkeys"];
-/// Heartbeat's directory, and its other name: Debian's packages and many tutorials say that one.
+/// Heartbeat's configuration directory, and the alias that Debian's packages and many tutorials use.
 const PLACES: [&str; 2] = ["/etc/ha.d", "/etc/heartbeat"];
 
+/// The default state directory, shared with Heartbeat.
 pub const STATE_DIR: &str = "/var/lib/heartbeat";
+/// The default run directory.
 pub const RUN_DIR: &str = "/run/systole";
 
-/// The three directories, as every command takes them.
+/// The directory options that every command accepts.
 #[derive(Debug, Clone, Args)]
 pub struct Paths {
     /// Directory of ha.cf, haresources and authkeys [default: the running daemon's, else /etc/ha.d or /etc/heartbeat]
@@ -27,24 +28,24 @@ pub struct Paths {
 }
 
 impl Paths {
-    /// The configuration directory in force.
+    /// Returns the effective configuration directory.
     pub fn config(&self) -> PathBuf {
         self.config_dir.clone().unwrap_or_else(|| in_force(PLACES.map(Path::new)).to_owned())
     }
 
-    /// Files that nobody reads, although they lie where many look for them, and say something else than those in force.
+    /// Returns the ignored files in the other default directory that differ from the effective ones.
     pub fn unread(&self) -> Vec<PathBuf> {
         if self.config_dir.is_some() { Vec::new() } else { unread(PLACES.map(Path::new)) }
     }
 
-    /// Says so if none of the three files is there.
+    /// Returns an error message if none of the configuration files exists.
     pub fn nothing_written(&self) -> Option<String> {
         let place = self.config();
         let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", place.display());
         (!holds(&place)).then_some(text)
     }
 
-    /// The socket on which a running hands answers.
+    /// Returns the path of the control socket.
     pub fn control(&self) -> PathBuf {
         self.run_dir.join("control")
     }
@@ -54,7 +55,7 @@ fn holds(place: &Path) -> bool {
     FILES.iter().any(|name| place.join(name).exists())
 }
 
-/// The place that holds any of the files; the first of them if both do, or neither does.
+/// Returns the directory that contains configuration files, preferring the first.
 fn in_force([first, second]: [&Path; 2]) -> &Path {
     let second_counts = if holds(second) { !holds(first) } else { second.exists() && !first.exists() };
     if second_counts { second } else { first }
@@ -63,7 +64,7 @@ fn in_force([first, second]: [&Path; 2]) -> &Path {
 fn unread(places: [&Path; 2]) -> Vec<PathBuf> {
     let read = in_force(places);
     let other = if read == places[0] { places[1] } else { places[0] };
-    // One directory by two names has nothing that differs from itself.
+    // Comparing content also handles one directory being a symlink to the other.
     let differs = |name: &str| match std::fs::read(other.join(name)) {
         Ok(text) => std::fs::read(read.join(name)).map_or(true, |known| known != text),
         Err(_) => false,
@@ -87,7 +88,7 @@ mod tests {
 
         fs::create_dir(&debian).unwrap();
         assert_eq!(in_force(places), debian);
-        // Another package brings the old directory, with scripts alone.
+        // Another package may create ha.d with only scripts in it.
         fs::create_dir_all(old.join("resource.d")).unwrap();
         assert_eq!(in_force(places), old);
         fs::write(debian.join("ha.cf"), "node a b\n").unwrap();

@@ -1,10 +1,10 @@
-//! A status as a healthy pair has it, for tests.
+//! Sample statuses of a healthy pair, for tests.
 #![allow(clippy::unwrap_used)]
 
 use systole_core::status::{GroupStatus, LinkStatus, MediumStatus, NodeStatus, PingStatus};
 use systole_core::{ClaimState, Fitness, Generation, GroupId, LinkName, NodeName, NodeState, Status};
 
-/// Node alpha, which holds the one group; beta is well.
+/// Returns the status of alpha, which runs the only group. Its peer beta is healthy.
 pub fn status() -> Status {
     let name = |name: &str| NodeName::new(name).unwrap();
     let link = |link: &str, ms| LinkStatus { link: LinkName(link.into()), up: true, last_beat_ms: Some(ms) };
@@ -84,7 +84,7 @@ fn group() -> GroupStatus {
     }
 }
 
-/// The same with a ping node that answers.
+/// Returns the sample status with a reachable ping node.
 pub fn status_with_ping() -> Status {
     let ping = PingStatus { name: NodeName::new("192.168.1.100").unwrap(), alive: true, last_answer_ms: Some(80) };
     Status { pings: vec![ping], ..status() }

@@ -1,5 +1,5 @@
-//! `print!`, `println!`, `eprint!` and `eprintln!` that lose their words where nobody reads them any more: a closed pipe, a terminal
-//! that is gone. Those of the standard library end the program there, in the middle of what it has begun.
+//! Versions of `print!`, `println!`, `eprint!` and `eprintln!` that ignore write errors. The standard macros panic on a
+//! closed pipe or terminal, which would abort an operation halfway.
 
 macro_rules! print {
     ($($words:tt)*) => { drop(std::io::Write::write_fmt(&mut std::io::stdout(), format_args!($($words)*))) };

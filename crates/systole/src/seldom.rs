@@ -1,42 +1,42 @@
-//! Keeping things rare: what is told once, and what may happen only a few times in a span.
-//! Not here: clocks; the caller says what time it is. A finding needs neither, as hands tells each once (hands/found.rs).
+//! Rate limiters. The caller supplies the time. Findings need none, because they are deduplicated by key.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Something that is told when it begins, and not again while it lasts.
+/// Tracks a condition, so that it is reported only when it begins.
 #[derive(Debug, Default)]
 pub struct Once(bool);
 
 impl Once {
-    /// True the first time.
+    /// Sets the condition. Returns true if it was not set.
     pub fn begins(&mut self) -> bool {
         !std::mem::replace(&mut self.0, true)
     }
 
-    /// True if it had begun.
+    /// Clears the condition. Returns true if it was set.
     pub fn ends(&mut self) -> bool {
         std::mem::take(&mut self.0)
     }
 }
 
-/// A sliding window: when something happened lately.
+/// A sliding window of event times.
 #[derive(Debug, Clone, Default)]
 pub struct Window(VecDeque<Instant>);
 
 impl Window {
-    /// How often it happened within `span` before `now`. Older moments are forgotten.
+    /// Counts the events within `span` before `now`, and drops older ones.
     pub fn count(&mut self, now: impl Into<Instant>, span: Duration) -> usize {
         let now = now.into();
         self.0.retain(|at| now.duration_since(*at) < span);
         self.0.len()
     }
 
+    /// Adds an event regardless of any limit.
     pub fn add(&mut self, now: impl Into<Instant>) {
         self.0.push_back(now.into());
     }
 
-    /// Adds it, unless it has happened `most` times within `span` already.
+    /// Adds an event and returns true, unless there are already `most` within `span`.
     pub fn admit(&mut self, now: impl Into<Instant> + Copy, (most, span): (usize, Duration)) -> bool {
         let free = self.count(now, span) < most;
         if free {

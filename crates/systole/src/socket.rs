@@ -1,6 +1,5 @@
-//! Making the control socket: it appears under its name only with its final mode and owner, and takes the place
-//! of a dead daemon's socket, never of a living one's.
-//! Not here: what is said on it.
+//! Creates the control socket atomically with its final mode and owner. It replaces a stale socket, but never that of a
+//! running daemon.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -8,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 
-/// The group whose members may read (Heartbeat's).
+/// The group with read-only access, as in Heartbeat.
 pub const READERS: &str = "haclient";
 
 /// Binds `path`: mode 0660 and group `readers` where that group exists and may be given, else 0600.
 ///
 /// # Errors
-/// Somebody lives behind the socket, something that is no socket lies there, or what the file system says.
+/// Fails if another daemon is listening, the path is not a socket, or the file system reports an error.
 pub async fn bind(path: &Path, readers: &str) -> io::Result<UnixListener> {
     refuse_if_living(path).await?;
     let new = path.with_extension(format!("new.{}", std::process::id()));
@@ -40,7 +39,7 @@ async fn refuse_if_living(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(named(path, error)),
     }
-    // A stopped daemon with a full queue neither takes nor refuses: it lives.
+    // A timeout counts as running: a suspended daemon with a full backlog neither accepts nor refuses.
     match tokio::time::timeout(Duration::from_secs(1), UnixStream::connect(path)).await {
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(()),
         Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -54,7 +53,7 @@ fn open_for(path: &Path, readers: &str) -> io::Result<()> {
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(if given { 0o660 } else { 0o600 }))
 }
 
-/// A static program has no NSS, so `getent` is asked for a group that comes from LDAP or sssd. That server may not answer.
+/// Looks up a group id. A static executable has no NSS, so groups from LDAP or sssd need `getent`, with a timeout.
 pub fn group_id(name: &str) -> Option<u32> {
     let local = std::fs::read_to_string("/etc/group").ok().and_then(|table| gid_of(&table, name));
     local.or_else(|| {

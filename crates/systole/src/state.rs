@@ -1,6 +1,6 @@
-//! The state directory: what a node must know after a restart. Every write below it goes through [`Store`], so that
-//! after a power cut at any moment each file is the old one or the new one. Read once by heart before it becomes
-//! real-time, kept by hands. Not here: the forms of the files (`forms`, `peers`), who writes when (`hands::memory`).
+//! The state directory, which holds what must survive a restart. All writes go through [`Store`], so that a power
+//! failure leaves each file either old or new. The heart process reads it before becoming real-time, and the hands
+//! process updates it.
 
 pub mod accepted;
 pub mod addresses;
@@ -24,13 +24,13 @@ use serde::de::DeserializeOwned;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// Heartbeat's file of the generation.
+/// Heartbeat's generation file.
 pub const GENERATION: &str = "hb_generation";
-/// Heartbeat's file of the identity.
+/// Heartbeat's UUID file.
 pub const UUID: &str = "hb_uuid";
-/// Generation and identity once more, with a checksum: Heartbeat's two files have none.
+/// A checksummed backup of the generation and the UUID. Heartbeat's two files have no checksum.
 pub const LIFE: &str = "life";
-/// How far each peer was heard.
+/// The last sequence number received from each peer.
 pub const PEERS: &str = "peers";
 
 /// A failed write to the state directory.
@@ -50,7 +50,8 @@ pub enum SaveError {
     File(&'static str, io::Error),
 }
 
-/// Each writer has its own temporary file: a new heart may start while the previous hands still writes.
+/// The process that writes. Each has its own temporary file, because a new heart process may overlap the previous hands
+/// process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Writer {
     Heart,
@@ -58,7 +59,7 @@ pub enum Writer {
     Command,
 }
 
-/// What reading a file gave.
+/// The result of reading a file.
 #[derive(Debug)]
 pub enum Found {
     Absent,
@@ -74,13 +75,14 @@ pub struct Store<D> {
 }
 
 impl<D: Disk> Store<D> {
+    /// Creates a store for one writing process.
     pub fn new(disk: D, writer: Writer) -> Store<D> {
         Store { disk, writer }
     }
 
     /// The content of a file.
     pub fn read(&self, name: &str) -> Found {
-        // One failure of the medium may be the last one; a file that is given up is lost.
+        // Retry once: the error may be transient, and an unreadable file gets replaced.
         let read = self.disk.read(name).or_else(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory => Err(error),
             _ => self.disk.read(name),
@@ -92,31 +94,32 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Gives a file new content. After a crash at any point of it the file is the old one or the new one, whole.
+    /// Replaces a file atomically and durably.
     ///
     /// # Errors
-    /// Of the file system. Then the new content counts as not written, even if it should be there.
+    /// Fails on an I/O error. The content must then be treated as not written, even though it may be.
     pub fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.disk.make_directory()?;
-        // A failed sync says nothing of what a second one on the same file would mean: always a new file.
+        // Retry with a new file, because a second fsync after a failed one proves nothing.
         self.try_replace(name, bytes).or_else(|_| self.try_replace(name, bytes))
     }
 
+    /// Checks that the file system has space and is writable.
+    ///
     /// # Errors
-    /// The next write would fail.
     pub fn has_room(&self) -> io::Result<()> {
         self.disk.has_room()
     }
 
-    /// Keeps a damaged file as `NAME.damaged`, in place of one from before; it stays under its own name too until it is
-    /// replaced. Gives the name.
+    /// Preserves a damaged file as `NAME.damaged`, replacing any earlier one, and returns that name. The original name
+    /// remains where possible.
     ///
     /// # Errors
-    /// Of the file system; then nothing is set aside.
+    /// Fails if the file can be neither linked nor renamed.
     pub fn set_aside(&self, name: &str) -> io::Result<String> {
         let aside = format!("{name}.damaged");
         self.make_free(&aside)?;
-        // What cannot have two names (a directory, a file on a simple file system) is moved.
+        // Rename what cannot be hard-linked, such as a directory.
         self.disk.link(name, &aside).or_else(|_| self.disk.rename(name, &aside))?;
         Ok(aside)
     }
@@ -128,11 +131,11 @@ impl<D: Disk> Store<D> {
             Writer::Command => format!("{name}.new"),
         };
         if let Err(error) = self.fill(&new, bytes).and_then(|()| self.disk.rename(&new, name)) {
-            // A half-written file on a full disk would only take the room that is missing.
+            // A partial file would waste space on a full disk.
             let _ = self.disk.remove(&new);
             return Err(error);
         }
-        // The name lives in the directory: without this the rename may be lost.
+        // The rename is durable only once the directory is synced.
         self.disk.sync_directory()
     }
 
@@ -154,12 +157,12 @@ impl<D: Disk> Store<D> {
 /// Keeps a value as JSON in the run directory, for the next daemon.
 ///
 /// # Errors
-/// Of the file system.
+/// Fails if the file cannot be written.
 pub fn leave(run_dir: &Path, name: &str, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
     Store::new(Directory::until_boot(run_dir), Writer::Hands).replace(name, &serde_json::to_vec(value)?)
 }
 
-/// What [`leave`] has kept; nothing if the file is missing, or of another version.
+/// Reads a value saved by [`leave`]. Returns `None` if the file is missing or has another version's format.
 pub fn left<T: DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
     serde_json::from_slice(&std::fs::read(run_dir.join(name)).ok()?).ok()
 }

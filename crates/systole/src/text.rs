@@ -2,13 +2,13 @@
 
 use std::fmt::Write as _;
 
-/// A name as it has to be typed behind a command. Names hold no quotes.
+/// Quotes a name for use as a shell argument. Names cannot contain quotes.
 pub fn quoted(name: &str) -> String {
     let dashes = if name.starts_with('-') { "-- " } else { "" };
     if name.contains(' ') { format!("{dashes}'{name}'") } else { format!("{dashes}{name}") }
 }
 
-/// `shop (and mail, www and 22 more)`: it fits every sentence that was written for one name.
+/// Formats names as `shop (and mail, www and 22 more)`, which fits any sentence written for a single name.
 pub fn several<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let first = names.next().unwrap_or_default();
     let next = names.by_ref().take(2).collect::<Vec<_>>().join(", ");
@@ -19,19 +19,8 @@ pub fn several<'a>(mut names: impl ExactSizeIterator<Item = &'a str>) -> String 
     }
 }
 
-/// A sentence in which each word is replaced by what `name` gives for it: keys of groups by their names.
-pub fn renamed<'a>(text: &'a str, name: impl Fn(&'a str) -> &'a str) -> String {
-    let ends = |c: char| c.is_whitespace() || ",;()".contains(c);
-    let word = |piece: &'a str| {
-        // A key has colons in it, and a sentence may end one.
-        let word = piece.trim_end_matches(|c| ends(c) || ":.".contains(c));
-        [name(word), &piece[word.len()..]]
-    };
-    text.split_inclusive(ends).flat_map(word).collect()
-}
-
-/// The text with control characters and those that turn the direction of writing made visible, at most `max`
-/// bytes: what came from a wire or a script must not forge lines, move a cursor or fill a disk.
+/// Escapes control and bidirectional characters and truncates to `max` bytes, so that text from the network or a script
+/// cannot forge lines, move the cursor or fill a disk.
 pub fn clean(text: &str, max: usize) -> String {
     const MORE: &str = "...";
     let mut out = String::with_capacity(text.len().min(max));

@@ -1,16 +1,15 @@
-//! Times as people read them.
-//! Not here: reading a time that people wrote.
+//! Formats times and durations for display.
 
 use systole_sys::localtime::{LocalTime, local_time};
 
 const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
-/// Whole milliseconds.
+/// Converts a duration to whole milliseconds, saturating.
 pub fn ms(span: std::time::Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// `10.4 s`
+/// Formats milliseconds as `10.4 s`.
 pub fn seconds(ms: u64) -> String {
     format!("{}.{} s", ms / 1000, ms % 1000 / 100)
 }
@@ -31,7 +30,7 @@ pub fn span(ms: u64) -> String {
     }
 }
 
-/// `14:30`, with the day where it is another one.
+/// Formats the time `left_ms` from now as `14:30` or `tomorrow 14:30`.
 pub fn clock(now_ms: u64, left_ms: u64) -> String {
     // To the nearest minute.
     let end = Local::at(now_ms.saturating_add(left_ms).saturating_add(30_000));
@@ -48,18 +47,22 @@ impl Local {
         Local(local_time(i64::try_from(ms / 1000).unwrap_or_default()), ms % 1000)
     }
 
+    /// Formats as `2026-11-02`.
     pub fn date(self) -> String {
         format!("{:04}-{:02}-{:02}", self.0.year, self.0.month, self.0.day)
     }
 
+    /// Formats as `07:03`.
     pub fn minute(self) -> String {
         format!("{:02}:{:02}", self.0.hour, self.0.minute)
     }
 
+    /// Formats as `07:03:04`.
     pub fn time(self) -> String {
         format!("{}:{:02}", self.minute(), self.0.second)
     }
 
+    /// Formats as `07:03:04.2`.
     pub fn tenth(self) -> String {
         format!("{}.{}", self.time(), self.1 / 100)
     }
@@ -69,11 +72,12 @@ impl Local {
         format!("{} {}{} {}", self.month(), if self.0.day < 10 { pad } else { "" }, self.0.day, self.time())
     }
 
+    /// Formats as RFC 3339, with milliseconds.
     pub fn rfc3339(self) -> String {
         format!("{}T{}.{:03}{}", self.date(), self.time(), self.1, self.zone(":"))
     }
 
-    /// As RFC 5322 wants it.
+    /// Formats the time for a mail header (RFC 5322).
     pub fn mail(self) -> String {
         format!("{} {} {:04} {} {}", self.0.day, self.month(), self.0.year, self.time(), self.zone(""))
     }

@@ -2,7 +2,6 @@
 //!
 //! `SYSTOLE_TEST_TIMERS=preflight-first=200,web-server-slow=3000` gives the named timers a length in milliseconds. Only a debug
 //! build reads the variable: no environment changes the timing of a packaged daemon.
-//! Not here: the timers of ha.cf (systole-config), and the timers of the core, which its tests pass in virtual time.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -17,6 +16,7 @@ pub struct Timer {
 }
 
 impl Timer {
+    /// Defines a timer that tests can override by `name`.
     pub const fn new(name: &'static str, default: Duration) -> Timer {
         Timer { name, default }
     }

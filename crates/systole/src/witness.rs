@@ -1,5 +1,5 @@
-//! A witness machine: one thread that answers the beats of one pair, or of a thousand. On disk it keeps only the lines of copies.
-//! Here is its loop. Not here: how it votes (core), whose frame that is (pairs.rs), its files (duties.rs).
+//! The witness daemon: one thread that responds to the heartbeats of up to a thousand pairs. It persists only write
+//! grants. The voting rules are in the core.
 
 mod book;
 pub mod duties;
@@ -24,15 +24,15 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{LocalSet, spawn_blocking, spawn_local};
 use tokio::time::{sleep, timeout};
 
-/// Between two looks whether the files have changed.
+/// The interval for checking the configuration for changes.
 const LOOK: Duration = Duration::from_secs(2);
-/// All nodes may beat in the same moment, as after a power cut.
+/// The receive buffer is large, because all nodes may send at once, for example after a power failure.
 const QUEUE_BYTES: usize = 4 << 20;
 const NO_NODE: &str = "this host is a witness, not a cluster node";
 
 type Shared = Rc<RefCell<Pairs>>;
 
-/// Answers until it is told to end.
+/// Runs the witness until SIGTERM or SIGINT.
 pub fn run(paths: &Paths) -> ExitCode {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the event loop");
@@ -66,7 +66,7 @@ async fn live(paths: &Paths) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Reads changed files beside the loop, as a disk may be slow.
+/// Reloads changed configuration on a blocking thread, because the disk may be slow.
 async fn follow(mut duties: Duties, pairs: Shared, mut ports: BTreeSet<u16>) {
     loop {
         sleep(LOOK).await;
@@ -93,7 +93,7 @@ fn bind(port: u16) -> std::io::Result<UdpSocket> {
     let both = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port));
     let socket = both.or_else(|_| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
     socket.set_nonblocking(true)?;
-    // Without that right the usual queue holds the beats of some hundred nodes.
+    // This needs CAP_NET_ADMIN. The default buffer still holds the heartbeats of a few hundred nodes.
     let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES);
     UdpSocket::from_std(socket)
 }
@@ -104,13 +104,13 @@ async fn answer(socket: UdpSocket, pairs: Shared) {
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
         let answer = pairs.borrow_mut().hear(&buffer[..length], from);
         if let Some(answer) = answer {
-            // A node asks again for an answer that was lost.
+            // If the response is lost, the node's next heartbeat gets another.
             let _ = socket.send_to(&answer, from).await;
         }
     }
 }
 
-/// Whatever is asked, the answer is what this machine hears.
+/// Serves the control socket. Every request gets the status of the witness.
 async fn tell(control: UnixListener, pairs: Shared) {
     let answer = async |stream: UnixStream| {
         let mut stream = BufReader::new(stream);

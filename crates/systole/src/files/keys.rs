@@ -1,5 +1,4 @@
-//! The keys of an authkeys file: for a running node, and for `systole decode --authkeys`.
-//! Not here: what the file may hold (systole-config), digests (systole-wire).
+//! Reads an authkeys file, for a running node and for `systole decode --authkeys`.
 
 use crate::state::accepted;
 use std::os::unix::fs::MetadataExt;
@@ -20,16 +19,16 @@ pub enum KeyFileError {
     Unusable(PathBuf, KeysError),
 }
 
-/// What a node runs by.
+/// The keys of a running node.
 #[derive(Debug)]
 pub struct OfNode {
     pub keys: Keys,
     pub protection: Option<Protection>,
-    /// Why the next start will not know them if the file is spoilt by then.
+    /// Set if the fallback copy for the next start could not be saved.
     pub unkept: Option<crate::state::SaveError>,
 }
 
-/// Reads the keys of this node, and keeps them as accepted. A file that other users may read or change is refused.
+/// Reads the keys of this node and saves a fallback copy. Rejects a file that other users can read or change.
 ///
 /// # Errors
 /// As [`of_file`].
@@ -41,19 +40,19 @@ pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, KeyFileError> {
     Ok(OfNode { keys, protection: read.protection(), unkept })
 }
 
-/// Reads the keys. Mode and owner do not matter here: the file serves to look at captures, not to run a node.
+/// Reads keys for decoding captures. The mode and owner of the file are not checked, because it does not run a node.
 ///
 /// # Errors
-/// A sentence without any secret in it.
+/// Fails if the file is unreadable or invalid.
 pub fn of_file(path: &Path) -> Result<Keys, KeyFileError> {
     wire_keys(&read(&SourceFile { mode: 0o600, uid: 0, ..source(path)? })?)
         .map_err(|error| KeyFileError::Unusable(path.to_owned(), error))
 }
 
-/// The file as it lies there.
+/// Reads a file with its mode and owner.
 ///
 /// # Errors
-/// A sentence.
+/// Fails if the file is unreadable, too large or not a regular file.
 pub fn source(path: &Path) -> Result<SourceFile, KeyFileError> {
     let unreadable = |error| KeyFileError::Unreadable(path.to_owned(), error);
     let there = std::fs::metadata(path).map_err(unreadable)?;
@@ -77,10 +76,10 @@ fn read(file: &SourceFile) -> Result<AuthKeys, KeyFileError> {
     }
 }
 
-/// The keys as the wire needs them.
+/// Converts parsed keys to the form that `systole_wire` uses.
 ///
 /// # Errors
-/// A sentence without any secret in it.
+/// Fails if the set of keys is inconsistent.
 pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, KeysError> {
     let method = |m: Method| match m {
         Method::Crc => systole_wire::Method::Crc,

@@ -1,6 +1,5 @@
-//! Short words that the hands of one node says to those of the others, unasked. One that is lost costs little; an earlier version
-//! passes over those that it does not know.
-//! Not here: questions and their answers (comparing).
+//! Short unsolicited messages between the hands processes of the nodes. Losing one does little harm, and earlier
+//! versions ignore unknown ones. See comparing.rs for requests and responses.
 
 use crate::bridge::ToHeart;
 use crate::protocol::ProbeMessage;
@@ -9,16 +8,17 @@ use std::time::Duration;
 use systole_core::{Body, GroupId, NodeName, Settings};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// `Lines` with this number are asides; no question has it.
+/// The request number that marks `Lines` as unsolicited. No request uses it.
 const UNASKED: u64 = 0;
 /// The pause before a message is repeated, as any may be lost.
 const AGAIN: Duration = Duration::from_secs(1);
 
+/// An unsolicited message to a peer's hands process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Aside {
     /// The number of the newest entry in the history of the sender.
     Newest(u64),
-    /// People were told of these things, each by its digest.
+    /// The digests of the topics for which the sender has delivered a notification.
     Told(Vec<u32>),
     /// The sender has broadcast an ARP request, and asks whether it arrived.
     ArpRequested {
@@ -30,9 +30,9 @@ pub enum Aside {
         number: u32,
         seen: bool,
     },
-    /// The receiver's machine has paused for this many milliseconds, and lived.
+    /// The receiver's host paused for this many milliseconds and then recovered.
     Paused(u64),
-    /// The heart of the sender has died, and everything there is released; its goodbye follows.
+    /// The sender's heart process crashed and all its resources are stopped. Its goodbye follows.
     Died,
     /// The sender and the receiver both ran that group until that time, in milliseconds since 1970.
     SplitBrain {
@@ -46,6 +46,7 @@ pub enum Aside {
 }
 
 impl Aside {
+    /// Encodes the message.
     pub fn body(&self) -> Body {
         let text = match self {
             Aside::Newest(number) => number.to_string(),
@@ -62,7 +63,7 @@ impl Aside {
         Body::Lines { number: UNASKED, part: 0, parts: 1, text }
     }
 
-    /// Nothing for what is none, or none that is known here.
+    /// Parses a message. Returns `None` if it is unknown or not an unsolicited message.
     pub fn of(body: &Body) -> Option<Aside> {
         let Body::Lines { number: UNASKED, text, .. } = body else { return None };
         if let Some(all) = text.strip_prefix("told ") {
@@ -94,7 +95,7 @@ impl Aside {
     }
 }
 
-/// The way to the hands of all other nodes.
+/// Sends messages to the hands processes of the peers.
 #[derive(Debug, Clone)]
 pub struct Others {
     pub nodes: Vec<NodeName>,
@@ -102,18 +103,19 @@ pub struct Others {
 }
 
 impl Others {
+    /// Creates a sender for all configured peers.
     pub fn of(core: &Settings, to_heart: UnboundedSender<ToHeart>) -> Others {
         Others { nodes: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(), to_heart }
     }
 
-    /// Says it to each of them; after the end of heart to nobody.
+    /// Sends a message to every peer. Does nothing once the heart process has exited.
     pub fn hear(&self, aside: &Aside) {
         for to in &self.nodes {
             let _ = self.to_heart.send(ToHeart::Lines { to: to.clone(), body: aside.body() });
         }
     }
 
-    /// The same, and once more a little later.
+    /// Sends a message to every peer, and repeats it after a short delay.
     pub fn hear_twice(&self, aside: Aside) {
         let others = self.clone();
         tokio::spawn(async move {

@@ -1,41 +1,40 @@
-//! The questions that are under way between the control socket and heart, and the last status that heart gave.
-//! Not here: sockets.
+//! Tracks the pending requests from the control socket to the heart process, and caches the last status.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
 use systole_core::{Answer, Ask, AskId, Status};
 use tokio::sync::{oneshot, watch};
 
-/// A question on its way to the main loop.
+/// A request for the main loop.
 #[derive(Debug)]
 pub struct Request {
     pub ask: Ask,
-    /// For the log.
+    /// The requester, for the log.
     pub who: String,
     pub reply: oneshot::Sender<Answer>,
 }
 
-/// The last status of heart and when it came.
+/// The last status from the heart process, and when it arrived.
 pub type Known = Option<(Instant, Box<Status>)>;
 
-/// Acts that may wait for heart at once; one for each connection, and some whose asker went away.
+/// The limit on pending actions: one per connection, plus some whose client has disconnected.
 const ACTS: usize = 128;
 
-/// At most one status request is under way. Later callers share its answer, so a hung heart is not buried
-/// under requests.
+/// The pending requests. Concurrent status requests share one response, so that they do not pile up if the heart
+/// process hangs.
 #[derive(Debug)]
 pub struct Asks {
     next: u64,
     status: Option<AskId>,
     status_waiters: Vec<oneshot::Sender<Answer>>,
     acts: BTreeMap<AskId, oneshot::Sender<Answer>>,
-    /// What the hands process has done for an act, beside what heart will answer.
+    /// Text to append to a response, describing what the hands process did for the request.
     additions: BTreeMap<AskId, Vec<&'static str>>,
     known: watch::Sender<Known>,
 }
 
 impl Asks {
-    /// Numbers begin with the process id, so that answers to an older hands are not taken for ours.
+    /// Creates the tracker. Request ids start with `pid`, so that responses to a previous hands process cannot match.
     pub fn new(pid: u32, known: watch::Sender<Known>) -> Asks {
         Asks {
             next: u64::from(pid) << 32 | 1,
@@ -47,7 +46,7 @@ impl Asks {
         }
     }
 
-    /// Notes who asks; returns what to send to heart, if this has to be sent.
+    /// Registers a request. Returns what to send to the heart process, if anything.
     pub fn take(&mut self, request: Request) -> Option<(AskId, Ask)> {
         let Request { ask, reply, .. } = request;
         if ask == Ask::Status {
@@ -62,7 +61,7 @@ impl Asks {
         }
         if self.acts.len() >= ACTS {
             let why = format!("systoled is overloaded: {ACTS} requests are already waiting; try again later");
-            // A closed receiver is an asker that went away.
+            // The client may have disconnected.
             let _ = reply.send(Answer::Refused { why });
             return None;
         }
@@ -71,12 +70,12 @@ impl Asks {
         Some((id, ask))
     }
 
-    /// Appends `text` to heart's answer, if the act succeeds.
+    /// Appends `text` to the response, if the action succeeds.
     pub fn add_to_answer(&mut self, id: AskId, text: &'static str) {
         self.additions.entry(id).or_default().push(text);
     }
 
-    /// Gives the answer to the callers that wait for it; false when nobody asked that.
+    /// Passes a response to the waiting callers. Returns false if the id is unknown.
     pub fn answered(&mut self, id: AskId, mut answer: Answer) -> bool {
         if let (Some(addition), Answer::Done { said }) = (self.additions.remove(&id), &mut answer) {
             *said = format!("{said}; {}", addition.join("; "));
@@ -100,7 +99,7 @@ impl Asks {
         }
     }
 
-    /// Heart will never answer again: everybody who waits is told so.
+    /// Fails all pending requests, after the heart process has died.
     pub fn refuse_all(&mut self, why: &str) {
         self.status = None;
         let waiters = self.status_waiters.drain(..).chain(std::mem::take(&mut self.acts).into_values());

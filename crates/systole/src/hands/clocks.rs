@@ -1,5 +1,5 @@
-//! Finds another node whose clock is far off ours. No takeover depends on a wall clock, but sessions, certificates and timers of
-//! a service jump with it. Not here: how the question travels (comparing).
+//! Detects clock skew between nodes. Failover does not depend on the wall clock, but the sessions, certificates and
+//! timers of a service do.
 
 use super::comparing::Comparing;
 use super::work::Report;
@@ -12,11 +12,11 @@ use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::UnboundedSender;
 
 const MINUTE_MS: u64 = 60_000;
-/// After a boot NTP needs a moment, and a clock that was set right should show soon.
+/// The delay after start-up, when NTP needs a moment, and after a finding, so that a fix shows soon.
 const SOON: Duration = Duration::from_secs(60);
 const LATER: Duration = Duration::from_secs(300);
 
-/// Compares for as long as hands lives. Heartbeat and earlier versions do not answer, so nothing is said of them.
+/// Compares the clocks periodically. Heartbeat and earlier versions do not respond, and cause no finding.
 pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) {
     let mut pause = SOON;
     loop {
@@ -33,13 +33,14 @@ pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) 
     }
 }
 
-/// A right clock shows a time between our question and its answer, however long either node stalled.
+/// Evaluates a peer's time. A correct clock reads between our request and its response, however long either node
+/// stalled.
 fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Report> {
     let (off, way) = (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
     let about = FindingKind::Clock.of(node);
     match off.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
         0..4 => Some(Report::Mended(about)),
-        // Five minutes is the usual tolerance of Kerberos. A clock near that limit must not be told again and again.
+        // Kerberos usually tolerates five minutes. The hysteresis keeps a clock near that limit from flapping.
         4 => None,
         minutes => {
             let text = format!(
@@ -62,9 +63,12 @@ fn an_hour_is_told_and_a_slow_answer_is_not() {
         (now - hour, now + 5, "the clock of beta is 1 h behind ours"),
         (u64::MAX, now, "ahead of ours"),
         (now + 4 * MINUTE_MS, now, "None"),
-        (now + hour, now + 2 * hour, "Mended"),
+        (now + hour, now + 2 * hour, "resolved"),
     ] {
-        let said = format!("{:?}", judge(&beta, now, theirs, answered));
+        let said = match judge(&beta, now, theirs, answered) {
+            Some(Report::Mended(_)) => "resolved".to_owned(),
+            other => format!("{other:?}"),
+        };
         assert!(said.contains(expected), "{said}");
     }
 }

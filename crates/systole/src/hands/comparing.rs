@@ -1,6 +1,6 @@
-//! Texts asked from the hands of the other nodes and told to them: the lines of the configuration that must be equal everywhere,
-//! and the history. Part by part, each part asked for anew until it comes, through the media of heart (decisions/0020).
-//! Not here: passing the messages on (heart, beating/relaying.rs), comparing and showing (ctl/diff.rs, ctl/history.rs).
+//! Exchanges the shared configuration lines, the history and the time with the peers' hands processes.
+//!
+//! Texts travel in parts over the heartbeat links, and lost parts are requested again (decisions/0020).
 
 use crate::bridge::ToHeart;
 use crate::hands::history::History;
@@ -20,23 +20,22 @@ use tokio::sync::broadcast;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, timeout};
 
-/// Bytes of text in one part: with all its fields a message stays below the packet of any network.
+/// The bytes of text in one part, small enough for the message to fit the MTU of any network.
 const PART: usize = 900;
-/// More than that is not told: a thousand groups stay well below.
+/// The most parts in one text. A thousand groups need far fewer.
 const PARTS_MAX: usize = 400;
 /// The wait for a part before it is requested again, and the number of tries.
 const WITHIN: Duration = Duration::from_millis(300);
 const TIMES: usize = 5;
-/// Between two parts, for the sake of heart.
+/// The delay between parts, which limits the load on the heart process.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The most questions answered in a minute, from all senders together: recorded ones could be replayed
-/// without end.
+/// The rate limit on responses to all peers together, because captured requests could be replayed endlessly.
 const ANSWERS: (usize, Duration) = (800, Duration::from_secs(60));
-/// Parts of the history are asked for by numbers from here on: a version that has none answers no such question.
+/// The first part number of the history. Versions without a history ignore these numbers.
 const HISTORY: u16 = 0x8000;
 /// The part that holds the wall clock, in milliseconds since 1970.
 const CLOCK: u16 = HISTORY - 1;
-/// Histories that are being told; a further question about an older one gets the present one.
+/// The number of history snapshots kept for transfers. A request for an evicted one gets the current history.
 const TELLING: usize = 4;
 /// The most answers that wait to be collected.
 const WAITING: usize = 16;
@@ -58,30 +57,31 @@ struct FormerLines {
     digest: u32,
     lines: Vec<String>,
     parts: Vec<String>,
-    /// A peer reads them so, and gets these for an answer.
+    /// True if a peer uses this interpretation, and is therefore sent these lines.
     in_use: AtomicBool,
 }
 
-/// Both sides of it.
+/// The client and the server side of the exchange.
 #[derive(Debug)]
 pub struct Comparing {
     me: NodeName,
     others: Vec<NodeName>,
     lines: Vec<String>,
-    /// The lines as they are told, in parts.
+    /// The serialised lines, split into parts.
     parts: Vec<String>,
     former: Option<FormerLines>,
     history: Arc<History>,
-    /// By the numbers of the questions: while it is told the history may grow.
+    /// History snapshots by request number, because the history may grow during a transfer.
     telling: Mutex<VecDeque<(u64, Vec<String>)>>,
     to_heart: UnboundedSender<ToHeart>,
     answers: broadcast::Sender<(NodeName, Body)>,
     answered: Mutex<Window>,
-    /// One question at a time.
+    /// Serialises our own requests.
     asking: tokio::sync::Mutex<()>,
 }
 
 impl Comparing {
+    /// Prepares this node's configuration lines for the exchange.
     pub fn new(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>, history: Arc<History>) -> Comparing {
         let lines = common_lines(configuration);
         let core = &configuration.core;
@@ -109,7 +109,7 @@ impl Comparing {
         }
     }
 
-    /// Answers with the lines that belong to this digest from now on.
+    /// Selects the lines that match `digest` for future responses.
     pub fn answer_by(&self, digest: u32) {
         self.former.iter().for_each(|former| former.in_use.store(former.digest == digest, Ordering::Relaxed));
     }
@@ -124,7 +124,7 @@ impl Comparing {
         theirs.iter().map(|line| changed.get(line).copied().unwrap_or(line).clone()).collect()
     }
 
-    /// Something from the hands of another node; heart has authenticated it.
+    /// Handles a message from a peer, which the heart process has authenticated.
     pub fn heard(&self, from: NodeName, body: Body) {
         match body {
             Body::AskLines { number, part: CLOCK } if self.may_answer() => {
@@ -141,7 +141,7 @@ impl Comparing {
                 self.say(from, Body::Lines { number, part, parts, text });
             }
             _ if self.history.heard(&from, &body) => {}
-            // Nobody may be waiting.
+            // Sending fails if no request is waiting.
             Body::Lines { .. } => drop(self.answers.send((from, body))),
             _ => {}
         }
@@ -162,10 +162,11 @@ impl Comparing {
     }
 
     fn say(&self, to: NodeName, body: Body) {
-        // Heart that is gone is noticed elsewhere.
+        // The inbox detects a dead heart process.
         let _ = self.to_heart.send(ToHeart::Lines { to, body });
     }
 
+    /// Returns the names of the peers.
     pub fn others(&self) -> &[NodeName] {
         &self.others
     }
@@ -175,7 +176,7 @@ impl Comparing {
         self.part(node, RandomState::new().hash_one(0_u8), CLOCK).await.ok()?.1.parse().ok()
     }
 
-    /// Asks every other node, one after the other.
+    /// Fetches the configuration lines of each peer in turn.
     pub async fn ask_all(&self) -> Compared {
         let _alone = self.asking.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), Told::Lines(self.lines.clone()))]);
@@ -190,7 +191,7 @@ impl Comparing {
         Compared { me: self.me.clone(), nodes }
     }
 
-    /// The histories of all nodes, as far as they answer. A node that cannot answer by `status` is not waited for.
+    /// Fetches the histories of all nodes. Skips peers that cannot respond according to `status`.
     pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, StoryOf> {
         let _alone = self.asking.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), StoryOf::of(self.history.story(), wall_ms()))]);
@@ -212,9 +213,10 @@ impl Comparing {
         nodes
     }
 
-    /// A whole text, whose parts have numbers from `first` on, and when the first one came, by our clock.
+    /// Fetches the text whose parts start at number `first`. Also returns the local time at which the first part
+    /// arrived.
     async fn ask(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
-        // Nobody can have recorded an answer to it.
+        // A random number keeps replayed responses from matching.
         let number = RandomState::new().hash_one(0_u8);
         let (mut text, mut count, mut at_ms) = (String::new(), 1, 0);
         let mut part = 0;
@@ -272,7 +274,7 @@ fn understood<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Re
     serde_json::from_slice(text.as_bytes()).map_err(|_| FetchError::Malformed(node.clone()))
 }
 
-/// A text cut into pieces; nothing where there would be too many.
+/// Splits a text into parts. Returns `None` if there would be too many.
 fn parts(text: &str) -> Option<Vec<String>> {
     let mut parts = vec![String::new()];
     for letter in text.chars() {

@@ -1,6 +1,5 @@
-//! The control socket: JSON lines on a Unix stream in the run directory. A request is `{"ask":..}`, an answer
-//! `{"age_ms":..,"answer":..}`. Here is who may connect and how many; not one connection's life (connection),
-//! nor the answers (heart gives them).
+//! The control socket: JSON lines on a Unix stream in the run directory. A request is `{"ask":..}`, and a response is
+//! `{"age_ms":..,"answer":..}`. This file accepts connections; connection.rs serves them.
 
 mod connection;
 #[cfg(test)]
@@ -32,15 +31,15 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::{Semaphore, watch};
 
-/// Connections at once; the next one is told so and closed.
+/// The limit on concurrent connections. Further clients get an error.
 const CONNECTIONS: usize = 64;
-/// Between two tries to open the socket.
+/// The delay between attempts to open the socket.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// What hands itself knows and tells with each status of heart.
+/// The state of the hands process that responses draw on.
 #[derive(Debug, Clone)]
 pub struct Beside {
-    /// What frames prove.
+    /// How heartbeats are authenticated.
     pub proves: Option<Arc<Proves>>,
     pub found: watch::Receiver<Picture>,
     pub fences: Tested,
@@ -53,15 +52,15 @@ pub struct Beside {
     pub decisions: Option<Arc<Decisions>>,
     /// For the protection level.
     pub safeguards: Option<Arc<Safeguards>>,
-    /// By which words people call a group, and its key.
+    /// Maps each name that users may type for a group to its key.
     pub called: Arc<BTreeMap<String, String>>,
-    /// By key, the name that a group was given.
+    /// The configured name of each group, by key.
     pub names: Arc<BTreeMap<String, String>>,
-    /// By key, the services of a group.
+    /// The services of each group, by key.
     pub services: Arc<BTreeMap<String, Vec<String>>>,
-    /// All nodes, so that a short name will do.
+    /// All nodes, for expanding short names.
     pub nodes: Arc<[NodeName]>,
-    /// What browsers must know is read anew with the keys.
+    /// The status page, whose token is reloaded together with the keys.
     pub page: Option<Arc<Serving>>,
 }
 
@@ -85,12 +84,12 @@ impl Beside {
     }
 }
 
-/// Where the socket lies.
+/// Returns the path of the control socket.
 pub fn path(run_dir: &Path) -> PathBuf {
     run_dir.join("control")
 }
 
-/// Serves until dropped. A socket that cannot be opened is reported once and tried again; the node goes on without.
+/// Serves until dropped. If the socket cannot be opened, reports that and retries while the node keeps running.
 pub async fn serve(
     run_dir: PathBuf,
     requests: Sender<Request>,
@@ -143,7 +142,7 @@ async fn turn_away(mut stream: UnixStream) {
     let reply = Reply { age_ms: 0, answer: Answer::Refused { why } };
     if let Ok(mut line) = serde_json::to_vec(&reply) {
         line.push(b'\n');
-        // A fresh socket has room for this; if it has not, closing says enough.
+        // A new socket has buffer space for this line. Otherwise the client just sees the connection close.
         let _ = tokio::time::timeout(Duration::from_millis(10), stream.write_all(&line)).await;
     }
 }

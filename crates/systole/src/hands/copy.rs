@@ -1,5 +1,5 @@
-//! The copies of one group on this node: does what heart steers them to, and tells it how they stand.
-//! Not here: the right (core), calling one verb (copy/verbs.rs), `start` and `stop` (agent).
+//! Drives the replicas of one group into the role that the core requests, and reports their state. See the `agent`
+//! module for `start` and `stop`.
 
 mod answer;
 mod course;
@@ -16,32 +16,32 @@ use systole_core::right::Steer;
 use tokio::sync::mpsc::UnboundedSender;
 use verbs::Verbs;
 
-/// Clones are the same copies.
+/// The replicas of one group. Clones share their state.
 #[derive(Debug, Clone)]
 pub struct Copies(Locked<Inner>);
 
 #[derive(Debug)]
 struct Inner {
     course: Course,
-    /// Nothing is run before heart has spoken.
+    /// True once the core has requested a role. No verb runs before that.
     steered: bool,
-    /// Starts and stops under way. No other verb runs beside them.
+    /// The number of starts and stops in progress. No other verb runs concurrently with them.
     busy: usize,
     task: Option<Task>,
 }
 
-/// One of them, for the agent that starts and stops it.
+/// A handle to one replica, for the agent that starts and stops it.
 #[derive(Debug)]
 pub struct Half {
     copies: Copies,
     place: usize,
 }
 
-/// The other verbs rest while this lives.
+/// Suspends all other verbs until it is dropped.
 pub struct Busy<'a>(&'a Half);
 
 impl Copies {
-    /// Nothing for a group without a copy.
+    /// Returns `None` if the group has no replica.
     pub fn of(group: &Group, configuration: &Configuration, reports: &UnboundedSender<Report>) -> Option<Copies> {
         let scripts: Vec<_> = Verbs::of(group, configuration).map(|verbs| (verbs, false)).collect();
         if scripts.is_empty() {
@@ -64,11 +64,13 @@ impl Copies {
         Some(Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
     }
 
+    /// Returns the handle for a resource, named as in haresources.
     pub fn half(&self, word: &str) -> Option<Half> {
         let place = self.0.lock().course.scripts.iter().position(|(verbs, _)| verbs.word == word)?;
         Some(Half { copies: self.clone(), place })
     }
 
+    /// Applies the role that the core requests.
     pub fn steer(&self, steer: Steer) {
         {
             let inner = &mut *self.0.lock();
@@ -81,12 +83,12 @@ impl Copies {
         self.change(|inner| (inner.course.steer, inner.steered) = (steer, true));
     }
 
-    /// Heart is gone, so its last steer may be out of date.
+    /// Stops running verbs after the heart process has exited, because the requested role may be out of date.
     pub fn rest(&self) {
         self.change(|inner| inner.steered = false);
     }
 
-    /// What ran is killed, and the course begins anew.
+    /// Applies a change, kills the running verb and restarts the control loop.
     fn change(&self, change: impl FnOnce(&mut Inner)) {
         let inner = &mut *self.0.lock();
         change(inner);
@@ -103,7 +105,8 @@ impl Half {
         busy
     }
 
-    /// Waits until a verb fails on the primary. That is the first sign of its death, and only its status can tell.
+    /// Waits until a verb fails on the primary. That is the first sign of a crash, which only a status check can
+    /// confirm.
     pub async fn verb_failed(&self) {
         let failed = Arc::clone(&self.copies.0.lock().course.verb_failed);
         failed.notified().await;
@@ -115,7 +118,7 @@ impl Half {
         inner.steered && inner.course.steer.keep_primary && inner.course.scripts[self.place].1
     }
 
-    /// Whether it is the writer, by its start, its stop or its status.
+    /// Records whether this node is the primary, as learnt from a start, stop or status check.
     pub fn writes(&self, writes: bool) {
         if self.copies.0.lock().course.scripts[self.place].1 != writes {
             self.copies.change(|inner| inner.course.scripts[self.place].1 = writes);
@@ -125,7 +128,7 @@ impl Half {
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        // Tasks are dropped with their runtime too, and then none can begin.
+        // This also runs while the runtime shuts down, when no task can be spawned.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.0.copies.change(|inner| inner.busy -= 1);
         }

@@ -1,6 +1,7 @@
-//! Runs curl, as the user nobody: it has the certificates of the system, and this process needs no TLS.
-//! Only options that curl 7.52 knows are used, because older versions merely warn of an unknown one.
-//! Not here: what is called (notices/hook.rs, fence/http.rs, folder/).
+//! Sends HTTP requests by running curl as the user `nobody`. It uses the system's certificates and keeps TLS out of the
+//! daemon.
+//!
+//! Only options that curl 7.52 knows are used, because old versions merely warn about an unknown one.
 
 use super::agent::environment::PATH;
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -13,13 +14,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
 
 const NOBODY: u32 = 65534;
-/// All that curl gets of the daemon's environment.
+/// The only environment variables that curl inherits.
 const PROXY: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY"];
-/// On standard output, between the body of a response and its status.
+/// Separates the body of a response from its status on standard output.
 const STATUS_MARKER: &str = "\n--status ";
-/// Of a long output this much of the end is kept too, because the status is there.
+/// The bytes kept from the end of a truncated output, because the status is there.
 const TAIL: usize = 8192;
 
+/// An HTTP client that runs curl.
 #[derive(Debug, Clone, Default)]
 pub struct Curl {
     proxy: Vec<(OsString, OsString)>,
@@ -46,6 +48,7 @@ pub struct CurlError {
 }
 
 impl Curl {
+    /// Creates a client with the proxy settings in `environment`.
     pub fn new(environment: impl IntoIterator<Item = (OsString, OsString)>) -> Curl {
         let proxy = environment.into_iter().filter(|(name, _)| PROXY.iter().any(|known| name == known)).collect();
         Curl { proxy, files: Vec::new() }
@@ -72,7 +75,10 @@ impl Curl {
         let output = String::from_utf8_lossy(&ended.stdout);
         // The last marker, since the body may hold one.
         let response = output.rsplit_once(STATUS_MARKER).and_then(|(body, line)| response(body, line.trim_end()));
-        response.filter(|_| ended.status.success()).ok_or_else(|| failure(&ended))
+        match response {
+            Some(response) if ended.status.success() => Ok(response),
+            _ => Err(failure(&ended)),
+        }
     }
 
     /// Sends several requests on one connection, and gives the responses to the first `N`.
@@ -150,7 +156,7 @@ fn failure(ended: &Output) -> CurlError {
     CurlError { code: ended.status.code(), message: errors.lines().next().unwrap_or("curl was killed").to_owned() }
 }
 
-/// One line of its options.
+/// Formats one line of a curl configuration file.
 pub fn option(name: &str, value: &str) -> String {
     format!("{name} = \"{}\"\n", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }

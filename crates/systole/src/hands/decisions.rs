@@ -1,5 +1,5 @@
-//! The last decisions about each group here: why, on what facts, and when each stage was reached, from the last beat heard
-//! to the first good answer. Not here: the decisions (core), measuring (executor, heart), showing them (ctl/why.rs).
+//! Records the recent decisions about each group for `systole why`: the reason, the evidence, and the time of each
+//! stage from the last heartbeat to the first successful health check.
 
 #[cfg(test)]
 mod tests;
@@ -17,12 +17,11 @@ use systole_core::{Decision, Event, GroupId};
 use systole_sys::wait::monotonic_ns;
 
 const FILE: &str = "decisions";
-/// Several groups that move together are one write.
+/// The delay before saving, so that groups which move together cause one write.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Records kept of each group: the last takeover, and what came before it.
+/// The records kept per group: enough for the last failover and what preceded it.
 const KEPT: usize = 6;
-/// The most refusals and stages that one decision keeps. A group has few services; what is beyond is not
-/// told.
+/// The limits on refusals and stages per decision. Any excess is dropped.
 const REFUSED: usize = 4;
 const STAGES: usize = 64;
 
@@ -31,21 +30,21 @@ const STAGES: usize = 64;
 pub struct Decisions {
     groups: Mutex<BTreeMap<GroupId, Page>>,
     run_dir: PathBuf,
-    /// A write is about to begin.
+    /// True while a write is scheduled.
     due: AtomicBool,
 }
 
-/// One group.
+/// The decisions about one group.
 #[derive(Debug, Default)]
 struct Page {
     records: VecDeque<Record>,
-    /// Since the last record.
+    /// The refusals since the last record.
     refused: Vec<Refusal>,
     tally: Tally,
 }
 
 impl Decisions {
-    /// With what an earlier hands wrote down in that directory.
+    /// Loads the records that a previous hands process saved in `run_dir`.
     pub fn open(run_dir: PathBuf) -> Arc<Decisions> {
         let earlier: Vec<OfGroup> = state::left(&run_dir, FILE).unwrap_or_default();
         let page = |of: OfGroup| (of.group, Page { records: of.records.into(), refused: of.refused, tally: of.tally });
@@ -53,7 +52,7 @@ impl Decisions {
         Arc::new(Decisions { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
     }
 
-    /// Has them written down soon, by another thread.
+    /// Schedules a write on a blocking thread.
     fn keep(self: &Arc<Self>) {
         if !self.due.swap(true, Ordering::Relaxed) {
             let this = Arc::clone(self);
@@ -65,7 +64,7 @@ impl Decisions {
         }
     }
 
-    /// A failure only costs the records after the next restart.
+    /// Saves the records. Errors are ignored, because they only lose the records at the next restart.
     pub fn write(&self) {
         let _ = state::leave(&self.run_dir, FILE, &self.all());
     }
@@ -74,7 +73,7 @@ impl Decisions {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Each group that something is known of; the newest record last.
+    /// Returns the records of each group, oldest first.
     pub fn all(&self) -> Vec<OfGroup> {
         let of = |(group, page): (&GroupId, &Page)| OfGroup {
             group: *group,
@@ -85,7 +84,7 @@ impl Decisions {
         self.lock().iter().map(of).collect()
     }
 
-    /// Heart told of something.
+    /// Records an event, if it concerns a group.
     pub fn told(self: &Arc<Self>, at_ms: u64, event: &Event) {
         let Event::Group { group, change, why, .. } = event else { return };
         let mut groups = self.lock();
@@ -115,20 +114,20 @@ impl Decisions {
         self.keep();
     }
 
-    /// The facts of the decision that was told of last.
+    /// Attaches the evidence to the group's latest decision.
     pub fn decided(&self, group: GroupId, decision: &Decision) {
         if let Some(record) = self.lock().get_mut(&group).and_then(|page| page.records.back_mut()) {
             record.learn(decision);
         }
     }
 
-    /// A job of the group has come so far.
+    /// Records a stage that the group's job has reached.
     pub fn reached(self: &Arc<Self>, group: GroupId, stage: Stage) {
         let answer = stage.mark == Mark::Answered;
         if let Some(page) = self.lock().get_mut(&group) {
             page.reach(stage);
         }
-        // The stages before it are written down with the end of the job.
+        // Earlier stages are saved when the job ends.
         if answer {
             self.keep();
         }
@@ -160,7 +159,7 @@ impl Page {
 
     fn reach(&mut self, stage: Stage) {
         let Some(record) = self.records.back_mut().filter(|record| record.stages.len() < STAGES) else { return };
-        // Only the first answer after a start tells how long it took.
+        // Only the first response after a start measures the start-up time.
         let known = |known: &Stage| known.mark == Mark::Answered && known.of == stage.of;
         let late = stage.mark == Mark::Answered && (!record.is_start() || record.stages.iter().any(known));
         if !late {
@@ -170,17 +169,17 @@ impl Page {
 }
 
 impl Stage {
-    /// Something that has just happened.
+    /// Creates a stage with the current time.
     pub fn now(mark: Mark) -> Stage {
         Stage { mark, of: None, at_ns: monotonic_ns(), took_ns: None }
     }
 
-    /// The first good answer of a resource, at this moment.
+    /// Creates the stage for a resource's first successful health check.
     pub fn answered(of: String) -> Stage {
         Stage { of: Some(of), ..Stage::now(Mark::Answered) }
     }
 
-    /// A piece of work that has just ended.
+    /// Creates the stage for a step that began at `begun_ns` and has just ended.
     pub fn worked(mark: Mark, of: String, begun_ns: u64) -> Stage {
         let at_ns = monotonic_ns();
         Stage { mark, of: Some(of), at_ns, took_ns: Some(at_ns.saturating_sub(begun_ns)) }

@@ -1,5 +1,5 @@
-//! The way back of `systole drill`: written down before each step, and gone again when everything is as it was. A drill that was
-//! killed halfway is put right by whichever starts next: the command or this daemon. Not here: the drill itself (ctl/drill).
+//! The undo journal of `systole drill`, written before each step and cleared once the step is undone. An interrupted
+//! drill is rolled back by the next drill or the next daemon start.
 
 use super::asks::Request;
 use super::work::Report;
@@ -15,29 +15,29 @@ use systole_core::{Answer, Ask, NodeName};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::oneshot;
 
-/// In the run directory, which a boot empties: when the machine itself died, its groups went where the files want them.
+/// The journal is in the run directory, which a boot empties: after a crash of the host, normal placement applies.
 const FILE: &str = "drill";
-/// After a start the nodes have to find each other before anything can move.
+/// The retry interval. After a start, the nodes must find each other before a group can move.
 const AGAIN: Duration = Duration::from_secs(5);
 const TIMES: u32 = 60;
 
-/// Where one group was before.
+/// The node on which a group ran before the drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WayBack {
-    /// Its key.
+    /// The key of the group.
     pub group: String,
     pub node: NodeName,
 }
 
-/// The file, which only one process has at a time.
+/// The journal file, locked exclusively.
 #[derive(Debug)]
 pub struct Book(File);
 
 impl Book {
-    /// Nothing while another process has it.
+    /// Opens the journal. Returns `None` if another process holds the lock.
     ///
     /// # Errors
-    /// As the kernel says.
+    /// Fails if the file cannot be opened or locked.
     pub fn open(run_dir: &Path) -> io::Result<Option<Book>> {
         let mut open = OpenOptions::new();
         let file = open.read(true).write(true).create(true).truncate(false).mode(0o600).open(run_dir.join(FILE))?;
@@ -48,33 +48,35 @@ impl Book {
         }
     }
 
-    /// What an interrupted drill has left.
+    /// Returns the entry that an interrupted drill left.
     pub fn read(&mut self) -> Option<WayBack> {
         let mut text = Vec::new();
         self.0.rewind().and_then(|()| self.0.read_to_end(&mut text)).ok()?;
         serde_json::from_slice(&text).ok()
     }
 
+    /// Records how to undo the next step.
+    ///
     /// # Errors
-    /// As the kernel says; then the step must not be taken.
+    /// Fails if the file cannot be written. The step must then be skipped.
     pub fn write(&mut self, back: &WayBack) -> io::Result<()> {
         self.clear()?;
         self.0.write_all(&serde_json::to_vec(back)?)
     }
 
-    /// Everything is as it was.
+    /// Empties the journal after a rollback.
     ///
     /// # Errors
-    /// As the kernel says.
+    /// Fails if the file cannot be truncated.
     pub fn clear(&mut self) -> io::Result<()> {
         self.0.rewind()?;
         self.0.set_len(0)
     }
 }
 
-/// Finishes what a killed drill has begun.
+/// Rolls back an interrupted drill.
 pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, notes: UnboundedSender<Report>) {
-    // The process that holds the book goes back by itself.
+    // A process that holds the lock does its own rollback.
     let Ok(Some(mut book)) = Book::open(&run_dir) else { return };
     let Some(back) = book.read() else { return };
     let WayBack { group, node } = &back;

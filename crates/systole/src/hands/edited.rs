@@ -1,6 +1,5 @@
-//! The three files on the disk beside those by which this daemon runs. What was saved and not reloaded, and what is wrong in it, is
-//! otherwise found by the next start: after a power cut, at night.
-//! Not here: what a line means (systole-config), keeping the accepted files (crate::state), by which of them a daemon starts (ctl/daemon).
+//! Reports configuration changes that were saved but not reloaded, and errors in them. They would otherwise show only
+//! at the next start, which may be unattended.
 
 use super::tick;
 use super::work::Report;
@@ -14,15 +13,15 @@ use systole_config::{Edited, FileKind, SourceFile, Sources, edited, read_authkey
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
-/// Between two looks at times and sizes, in seconds.
+/// The interval between checks of modification times and sizes, in seconds.
 const EVERY: usize = 2;
-/// A service that haresources names may be removed from the machine, too: the files are read again although nobody has touched them.
+/// Unchanged files are revalidated this often, because a service in haresources may have been uninstalled.
 const AGAIN: Duration = Duration::from_secs(600);
 
-/// Time and size of each file: of the three, and of the keys in force, which change under a running daemon.
+/// The modification time and size of the three files, and of the saved copy of authkeys, which a key reload changes.
 type Stamps = [Option<(SystemTime, u64)>; 4];
 
-/// Looks at them from now on. Where those in force could not be kept, there is nothing to compare with.
+/// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
 pub fn begin(begin: &Begin, notes: &UnboundedSender<Report>) {
     if begin.accepted {
         let (state_dir, run_dir) = (begin.state_dir.clone(), begin.run_dir.clone());
@@ -31,15 +30,15 @@ pub fn begin(begin: &Begin, notes: &UnboundedSender<Report>) {
     }
 }
 
-/// Tells of them for as long as hands lives.
+/// Polls the files until the process exits.
 async fn watch(paths: Paths, notes: UnboundedSender<Report>) {
     let (mut before, mut looked) = (Stamps::default(), None::<(Stamps, Instant)>);
     loop {
         let at = paths.clone();
-        // A disk may be slow, and nobody waits for this.
+        // Use a blocking thread, because the disk may be slow.
         let Ok(now) = tokio::task::spawn_blocking(move || stamps(&at)).await else { return };
         let due = looked.as_ref().is_none_or(|(seen, when)| *seen != now || when.elapsed() >= AGAIN);
-        // An editor may still be at it.
+        // Wait until the files are stable: an editor may still be writing.
         if due && now == before {
             let at = paths.clone();
             let Ok(text) = tokio::task::spawn_blocking(move || look(&at)).await else { return };
@@ -65,7 +64,7 @@ fn stamps(paths: &Paths) -> Stamps {
     })
 }
 
-/// What is amiss with them.
+/// Returns the text of the finding, if there is a problem.
 fn look(paths: &Paths) -> Option<String> {
     match files::look(paths).files {
         Ok(files::Files { instead: None, sources, .. }) => different(&sources, paths),
@@ -74,13 +73,13 @@ fn look(paths: &Paths) -> Option<String> {
     }
 }
 
-/// The first line that is not in force.
+/// Describes the first change that is not applied yet.
 fn different(sources: &Sources, paths: &Paths) -> Option<String> {
     let accepted = |name: &str, now: &SourceFile| {
         accepted::text(&paths.state_dir, name).map(|text| SourceFile { text: text.into(), ..now.clone() })
     };
     let one = |kind, name: &str, now: &SourceFile| match edited(kind, &accepted(name, now)?, now)? {
-        // Arguments of a service may be nobody's business.
+        // Omit the arguments: they may be secret.
         Edited::Line(number, word) => Some(format!("line {number} of {name} (`{word} ...`) was changed")),
         Edited::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was removed")),
     };

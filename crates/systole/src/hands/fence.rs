@@ -1,5 +1,4 @@
-//! The devices that switch other nodes off: one keeper for each node answers heart, and tests them between its questions.
-//! Not here: when a node is shot (core), one device (fence/switch.rs), what a keeper does (fence/keeper.rs).
+//! Fence devices. One task per peer executes the core's fence requests, and polls the devices in between.
 
 mod agent;
 mod error;
@@ -31,9 +30,10 @@ use systole_core::readiness::Check;
 use systole_core::{Input, NodeName, Reply};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
-/// Heart puts one question at a time; more come only where it has given one up.
+/// The queue length per peer. The core sends one request at a time, and another only after a timeout.
 const QUESTIONS: usize = 4;
 
+/// The fence tasks for all peers.
 #[derive(Debug)]
 pub struct Fences {
     keepers: BTreeMap<NodeName, (Sender<bool>, Task)>,
@@ -41,22 +41,24 @@ pub struct Fences {
     reports: UnboundedSender<Report>,
 }
 
-/// What is known of the devices, for the status.
+/// The health of all fence devices, for the status.
 #[derive(Debug, Clone, Default)]
 pub struct Tested(Vec<Locked<Evidence>>);
 
 impl Tested {
+    /// Returns the status of each device in use.
     pub fn told(&self) -> Vec<Fencing> {
         self.0.iter().filter_map(|evidence| evidence.lock().told()).collect()
     }
 
+    /// Returns the readiness check of each device in use.
     pub fn checks(&self) -> Vec<Check> {
         self.0.iter().filter_map(|evidence| evidence.lock().check()).collect()
     }
 }
 
 impl Fences {
-    /// The first tests begin at once. `asker` leads to heart's status.
+    /// Starts the tasks, which poll their devices immediately. `asker` is used to request the cluster status.
     pub fn start(
         configuration: &Configuration,
         state_dir: &Path,
@@ -102,7 +104,7 @@ impl Fences {
         fences
     }
 
-    /// Has the node switched off, or only asks whether it is. Each question gets one answer.
+    /// Fences the node if `shoot` is set, otherwise only checks whether it is off. Each request gets exactly one reply.
     pub fn ask(&self, node: NodeName, shoot: bool) {
         let why = match self.keepers.get(&node).map(|(keeper, _)| keeper.try_send(shoot)) {
             Some(Ok(())) => return,
@@ -112,12 +114,13 @@ impl Fences {
         let _ = self.reports.send(answer(node, Err(why)));
     }
 
+    /// Returns a live view of the devices' health.
     pub fn tested(&self) -> Tested {
         self.tested.clone()
     }
 }
 
-/// A remark about a peer that has no other fence than its management board.
+/// Returns a remark if a peer's only fence device is its BMC.
 fn only_a_board(configuration: &Configuration, node: &NodeName) -> Option<Finding> {
     let mut fences = configuration.fences.iter().filter(|fence| fence.node == *node).peekable();
     if *node == configuration.core.me || fences.peek().is_none() || !fences.all(|fence| fence.device.is_board()) {

@@ -1,5 +1,7 @@
-//! The store of `#@ witness`: looks at it, or creates a number in it, and says which number is the newest and who made it.
-//! Not here: when it is asked and what follows (core, voices), the ways to it and the namespaces in it (folder/).
+//! The client of a witness store: a directory, an S3 bucket or etcd.
+//!
+//! A store holds rows, which are sequences of numbered entries. Each entry can be created only once. This module reads
+//! a row or appends to it, and reports the newest entry and its creator. The core decides what that means for quorum.
 
 pub mod bucket;
 mod challenge;
@@ -29,16 +31,16 @@ use systole_core::vote::Seat;
 use systole_core::{ChallengeStep, Creation, GroupId, Input, Made, Newest, NodeName, Reply, StoreFault};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
-/// After this time a question is given up, and its process is killed.
+/// The timeout of a request, after which its process is killed.
 const DEADLINE: Timer = Timer::new("witness-store-timeout", Duration::from_secs(10));
-/// Numbers that are left when older ones are removed.
+/// The number of entries per row that clean-up keeps.
 const KEPT: usize = 8;
-/// Names have twelve digits, so that the alphabet sorts them.
+/// The exclusive limit on entry numbers. Names have twelve digits, so that they sort alphabetically.
 const NUMBERS: u64 = 1_000_000_000_000;
-/// The last word of a number that counts the other node out, and of one that does not.
+/// The last word of a lease entry that excludes the peer from the quorum (`OUT`), or does not (`IN`).
 const OUT: &str = "takes";
 const IN: &str = "holds";
-/// The last word of a number in the row of a copy.
+/// The last word of a write grant entry.
 const ALONE: &str = "alone";
 
 /// Why a request to the store has failed.
@@ -63,12 +65,13 @@ impl From<String> for StoreError {
     }
 }
 
+/// A client of this cluster's witness store.
 #[derive(Debug)]
 pub struct Folder {
     way: Way,
     me: NodeName,
     nodes: Vec<NodeName>,
-    /// The name that a look tries twice. It stays the same, so that looks that were killed leave only one behind.
+    /// The name used to test atomic creation. It is constant, so that killed tests leave at most one entry behind.
     trial: u64,
     /// Unknown until the store has answered, and again once it was emptied.
     namespace: Option<Namespace>,
@@ -82,17 +85,18 @@ enum Way {
     Etcd(Etcd),
 }
 
-/// What is done before a row of the store is read. Rows, names and words have twelve digits. The names of a row are
-/// `right.ROW.NAME`; without a row they stand by themselves.
+/// An operation on a row, after which the row is listed. Rows, names and words (random tokens) have twelve digits. An
+/// entry is named `right.ROW.NAME`, or just `NAME` if `row` is `None`.
 #[derive(Debug, Clone)]
 enum Verb {
-    /// Creates nothing in the row. `try.NAME` must be given away only once, and a store without a mark gets `WORD` as its mark.
+    /// Leaves the row unchanged. Checks that `try.NAME` can be created only once, and gives a new store `WORD` as its
+    /// identifying mark.
     Look { row: Option<String>, name: String, word: String },
     /// Creates that name unless it exists, with the word and the text inside.
     Create { row: Option<String>, name: String, word: String, text: String },
 }
 
-/// What heart asks.
+/// A request from the heart process.
 #[derive(Debug)]
 pub enum Errand {
     Row(Option<Creation>),
@@ -100,7 +104,7 @@ pub enum Errand {
     Challenge(ChallengeStep),
 }
 
-/// What was read from the store. What is missing there is empty here.
+/// The state of one row. Fields are empty if the store has no such data.
 #[derive(Debug, Default)]
 struct Listing {
     mark: String,
@@ -112,7 +116,7 @@ struct Listing {
 }
 
 impl Verb {
-    /// The beginning of the names in its row.
+    /// Returns the common prefix of the entry names in the row.
     fn prefix(&self) -> String {
         let (Verb::Look { row, .. } | Verb::Create { row, .. }) = self;
         row.as_ref().map(|row| format!("right.{row}.")).unwrap_or_default()
@@ -131,7 +135,8 @@ impl Listing {
 }
 
 impl Folder {
-    /// `directory` holds the keys. `asker` tells the daemon from a command on the same node.
+    /// Creates a client. `directory` contains the credentials. `asker` distinguishes the daemon from a command on the
+    /// same node.
     pub fn new(
         folder: &systole_config::Folder,
         directory: &Path,
@@ -154,7 +159,7 @@ impl Folder {
         Folder { way, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
     }
 
-    /// Looks at the row of the lease, or tries to create a number in it.
+    /// Reads the newest lease entry, after trying to create one if `create` is set.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
@@ -168,7 +173,8 @@ impl Folder {
             }
         };
         let newest = Newest { mark: namespace.mark_of(&listing), number: listing.number() };
-        // A creation counts only if its word stands in the newest number: an old number is free again once it was removed.
+        // A creation counts only if our token is in the newest entry, because clean-up makes old numbers available
+        // again.
         let made = match listing.words()[..] {
             _ if newest.number == 0 => Made::Otherwise,
             [drawn, _, OUT | IN] if drawn == word => Made::AsAsked,
@@ -179,8 +185,8 @@ impl Folder {
         Ok((newest, made))
     }
 
-    /// Tries to take that number of a copy, and gives the mark of the folder with the newest line. A number whose maker died before
-    /// it wrote its name is nobody's.
+    /// Tries to create write grant `number`, and returns the store's mark and the newest grant. An entry whose creator
+    /// died before writing its name belongs to no node.
     async fn ask_right(&mut self, copy: GroupId, number: u64) -> Result<(u32, Line), StoreError> {
         let (namespace, text) = (self.namespace().await?, format!("{} {ALONE}", self.me));
         let listing = self.create(namespace.row(Row::Grants(copy)), number, &digits(0), text).await?;
@@ -192,7 +198,8 @@ impl Folder {
         Ok((namespace.mark_of(&listing), Line { number: listing.number(), right }))
     }
 
-    /// Is the key restricted to the forced command of an earlier version? That neither tells its directory nor syncs a write grant.
+    /// Returns true if the SSH key has the forced command of an earlier version, which neither reports its directory
+    /// nor syncs write grants.
     pub fn has_old_forced_command(&self) -> bool {
         matches!(&self.way, Way::Shell(shell) if shell.has_old_script())
     }
@@ -245,7 +252,8 @@ fn draw_word() -> Result<String, StoreError> {
     Ok(digits((u64::from(draw()?) << 32 | u64::from(draw()?)) % NUMBERS))
 }
 
-/// Answers the questions of heart, which puts one at a time for each row. Nothing without a folder.
+/// Starts the task that serves the heart process, which sends one request per row at a time. Returns `None` without a
+/// witness store.
 pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) -> Option<Sender<Errand>> {
     let (Some(Witness::Folder(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
     let connected = Locked::new(false);
@@ -268,12 +276,12 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) ->
                     Reply::Folder { answer }
                 }
                 Errand::Challenge(step) => Reply::Challenged { result: folder.challenge(step).await },
-                // What is wrong with the folder is told by the questions of the other rows.
+                // The error is dropped, because lease requests report the store's failures.
                 Errand::Right { copy, number } => {
                     Reply::Right { copy, line: folder.ask_right(copy, number).await.ok() }
                 }
             };
-            // A closed queue means that hands ends.
+            // The channel closes when the process exits.
             let _ = reports.send(Report::News(Input::Reply(reply)));
             if has_replicas && unsynced != folder.has_old_forced_command() {
                 unsynced = !unsynced;

@@ -1,7 +1,8 @@
-//! What is amiss on this node and lasts, as far as hands knows it: one picture, from which `status`, the page, the figures and
-//! notices tell it. To add something, send [`Report::Found`](super::work::Report) where it arises, and `Report::Mended` when it is
-//! well again; heart has `Hands::found`. Log and history hear it too.
-//! Not here: what follows from heart's own picture (verdict.rs).
+//! The open findings of this node: the single source for `status`, the status page, metrics and notifications.
+//!
+//! To add a finding, send [`Report::Found`](super::work::Report) where the problem arises, and `Report::Mended` when it
+//! is resolved. The heart process uses `Hands::found`. Both also reach the log and the history. See verdict.rs for
+//! problems derived from the core's status.
 
 use super::work::Source;
 use crate::protocol::ServiceState::{Starting, Stopping};
@@ -10,22 +11,24 @@ use crate::time::ms;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-/// A start or a stop that is younger is nothing special.
+/// A start or stop is reported only once it has taken this long.
 const LONG_MS: u64 = 10_000;
 
+/// The open findings of this node.
 #[derive(Debug, Clone, Default)]
 pub struct Picture {
     pub found: Found,
-    /// The list of each watcher, and when it last changed.
+    /// The list from each monitor, and when it last changed.
     listed: BTreeMap<Source, (Instant, Vec<Detail>)>,
 }
 
 impl Picture {
+    /// Starts with the findings of the heart process.
     pub fn of(findings: Vec<Finding>) -> Picture {
         Picture { found: Found { findings }, listed: BTreeMap::new() }
     }
 
-    /// As it is at this moment.
+    /// Returns the current findings, with up-to-date durations.
     pub fn told(&self) -> Found {
         let aged = |mut detail, since: &Instant| {
             if let Detail::Service(Service { state: Starting { for_ms, .. } | Stopping { for_ms, .. }, .. }) =
@@ -40,6 +43,7 @@ impl Picture {
         Found { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
     }
 
+    /// Replaces the list from one monitor.
     pub fn list(&mut self, source: Source, all: Vec<Detail>) {
         if all.is_empty() {
             self.listed.remove(&source);
@@ -48,7 +52,7 @@ impl Picture {
         }
     }
 
-    /// True where nothing was known to be amiss with it before.
+    /// Adds or replaces a finding. Returns true if its key is new.
     pub fn add(&mut self, finding: Finding) -> bool {
         let all = &mut self.found.findings;
         match all.iter_mut().find(|known| known.about == finding.about) {
@@ -63,7 +67,7 @@ impl Picture {
         }
     }
 
-    /// Gives what was amiss with it.
+    /// Removes and returns the finding with this key.
     pub fn remove(&mut self, about: &FindingKey) -> Option<Finding> {
         let at = self.found.findings.iter().position(|known| known.about == *about)?;
         Some(self.found.findings.remove(at))

@@ -1,6 +1,5 @@
-//! What has happened on this node, each thing with a number, and with how much this node had heard by then of the histories of
-//! the others: that orders the events of several nodes, whatever their clocks say.
-//! Not here: asking the others for theirs (comparing), the order (ctl/history).
+//! The event history of this node. Each entry has a number and the latest known entry number of each peer. This vector
+//! clock orders the events of several nodes regardless of their wall clocks.
 
 mod book;
 
@@ -19,13 +18,14 @@ use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-/// In the state directory, as what matters most is what was before the power went.
+/// The file is in the state directory, because the events before a power failure matter most.
 const FILE: &str = "history";
-/// Entries told to another node.
+/// The most entries sent to a peer.
 const TOLD: usize = 150;
-/// It is said three times, as any message may be lost.
+/// The delays before the three announcements of a new entry. Any of them may be lost.
 const AGAIN: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
 
+/// The history and its state file.
 #[derive(Debug)]
 pub struct History {
     words: Words,
@@ -39,7 +39,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl History {
-    /// With what is on disk; a damaged file is none.
+    /// Loads the history from disk. An unreadable file counts as empty.
     pub fn open(begin: &Begin, to_heart: UnboundedSender<ToHeart>, notes: UnboundedSender<Report>) -> Arc<History> {
         let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
         let book = match store.read(FILE) {
@@ -53,7 +53,7 @@ impl History {
         Arc::new(History { words: Words::new(&begin.configuration), known, keeping, newest })
     }
 
-    /// Notes what was told.
+    /// Appends an event.
     pub fn told(&self, at_ms: u64, fact: &Fact) {
         let mut fact = fact.clone();
         let key = match &mut fact {
@@ -70,13 +70,13 @@ impl History {
         }
         let number = known.newest();
         drop(known);
-        // Thousands of things may happen at once.
+        // Serialise lazily, because thousands of events may arrive at once.
         let known = Arc::clone(&self.known);
         locked(&self.keeping).keep(move || locked(&known).text());
         self.newest.send_replace(number);
     }
 
-    /// Another node says how far its history goes. False for any other message.
+    /// Records a peer's newest entry number. Returns false for any other message.
     pub fn heard(&self, from: &NodeName, body: &Body) -> bool {
         let Some(Aside::Newest(number)) = Aside::of(body) else { return false };
         let mut known = locked(&self.known);
@@ -92,17 +92,17 @@ impl History {
         Story { now_ms: wall_ms(), entries: known.entries.iter().skip(skipped).cloned().collect() }
     }
 
-    /// Waits until it is on disk, at most `within`.
+    /// Waits up to `within` for pending writes.
     pub fn close(&self, within: Duration) {
         locked(&self.keeping).close(within);
     }
 }
 
-/// Tells the other nodes the number of the newest entry.
+/// Announces the newest entry number to the peers.
 async fn spread(mut newest: watch::Receiver<u64>, others: Others) {
     while newest.changed().await.is_ok() {
         for pause in AGAIN {
-            // A newer one is said at once, in the place of this.
+            // A newer number supersedes the remaining repeats.
             if matches!(tokio::time::timeout(pause, newest.changed()).await, Ok(Ok(()))) {
                 newest.mark_changed();
                 break;

@@ -1,6 +1,5 @@
-//! Resolves the host names of ha.cf and persists their addresses. Heart reads them when no name server answers, and for names that
-//! only `getent` finds, because it may not start a program.
-//! Not here: the lookup (media/resolve.rs).
+//! Resolves the host names in ha.cf and persists their addresses. The heart process uses them when DNS is down, and for
+//! names that only `getent` resolves, because it must not start programs.
 
 use crate::bridge::Begin;
 use crate::media::resolve;
@@ -31,7 +30,8 @@ pub(super) fn start(begin: &Begin) {
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
     };
-    // A thread of its own, because the end of a runtime waits for its blocking tasks. Without it heart still resolves by itself.
+    // Use a plain thread, because tokio waits for its blocking tasks on shutdown. If it cannot start, only the fallback
+    // is lost.
     let _ = std::thread::Builder::new().name("host-names".into()).spawn(work);
 }
 
@@ -45,7 +45,8 @@ fn names(configuration: &Configuration, witness: Option<&Place>) -> BTreeSet<Str
     hosts.filter(|host| *host != GATEWAY && host.parse::<IpAddr>().is_err()).cloned().collect()
 }
 
-/// A name that does not resolve keeps its addresses, except that of a witness which a broadcast finds wherever it is.
+/// Updates the stored addresses. A name that does not resolve keeps its old ones, unless it is a witness that can be
+/// found by broadcast.
 fn refresh(state_dir: &Path, names: &BTreeSet<String>, by_broadcast: Option<&str>) {
     for name in names {
         let found = resolve::addresses(name);

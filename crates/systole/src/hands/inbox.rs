@@ -1,6 +1,5 @@
-//! The inbox of hands: everything that comes in (heart's lines, reports of the work, questions of people, signals)
-//! and what is settled on the spot (log, generation, answers).
-//! Not here: the order of a life (mod.rs), the work itself.
+//! Dispatches all input of the hands process: bridge messages, reports from tasks, control requests and signals. See
+//! mod.rs for the life cycle of the process.
 
 mod peers;
 
@@ -43,23 +42,23 @@ use tokio::signal::unix::Signal;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver, UnboundedSender};
 use tokio::sync::watch;
 
-/// The last words of a dead heart are its goodbye, and come at once.
+/// A goodbye within this time of a peer's crash report is attributed to that crash.
 const GOODBYE: Duration = Duration::from_secs(10);
 
-/// What the inbox cannot settle itself.
+/// An input that the caller must handle.
 #[derive(Debug)]
 pub enum Next {
     Errand(Errand),
-    /// Heart ends in good order.
+    /// The heart process is exiting cleanly.
     End,
-    /// Heart is gone without a word.
+    /// The heart process exited unexpectedly.
     HeartDied,
 }
 
-/// Every source of events, and the places where they are written down.
+/// All sources of input, and the components that consume them.
 #[derive(Debug)]
 pub struct Inbox {
-    /// Its process id.
+    /// The pid of the heart process.
     pub heart: u32,
     pub log: Log,
     pub words: Words,
@@ -73,18 +72,18 @@ pub struct Inbox {
     pub record: Record,
     pub rule: Rule,
     pub split_brains: SplitBrains,
-    /// The way to the folder of `#@ witness`.
+    /// The request queue of the witness store.
     pub folder: Option<Sender<folder::Errand>>,
     pub witness_host: WitnessHost,
     pub fences: Fences,
-    /// `None` once heart is gone.
+    /// `None` once the heart process has exited.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub unfinished: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
     pub reports: UnboundedReceiver<Report>,
     /// The findings that a status request reads.
     pub found: watch::Sender<Picture>,
-    /// What other nodes ask about the configuration, and what they answer.
+    /// Exchanges configuration and history with the peers.
     pub comparing: Arc<Comparing>,
     pub proves: Arc<Proves>,
     /// The other machines on the networks.
@@ -96,16 +95,16 @@ pub struct Inbox {
     pub decisions: Arc<Decisions>,
     pub requests: Receiver<Request>,
     pub signals: Vec<(&'static str, Signal)>,
-    /// What to say in heart's name when it has died and everything is released.
+    /// The goodbye to send if the heart process crashes, and its session id.
     pub last_words: (Vec<Message>, u64),
-    /// Nodes whose hands has said that heart died there, and when.
+    /// The peers that reported a crash of their heart process, and when.
     pub died: BTreeMap<NodeName, Instant>,
-    /// What came before hands was ready for it.
+    /// Requests that arrived before the process was ready for them.
     pub held: VecDeque<Errand>,
 }
 
 impl Inbox {
-    /// Settles events until one comes that only the caller can. May be dropped at any await.
+    /// Dispatches input until there is some that the caller must handle. Cancel safe.
     pub async fn next(&mut self) -> Next {
         loop {
             let settles_at = self.log.settles_at().map(tokio::time::Instant::from_std);
@@ -123,10 +122,10 @@ impl Inbox {
         }
     }
 
-    /// Waits for `future` while the inbox goes on; errands that arrive meanwhile are held for later.
+    /// Awaits `future` while dispatching input. Group requests that arrive meanwhile are deferred.
     ///
     /// # Errors
-    /// How heart ended, if it did so first.
+    /// Returns how the heart process exited, if it does so first.
     pub async fn beside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Next> {
         let mut future = std::pin::pin!(future);
         loop {
@@ -140,7 +139,7 @@ impl Inbox {
         }
     }
 
-    /// Waits until everything that is kept is on disk. What comes later is not kept.
+    /// Flushes and closes the state files. Later changes are not persisted.
     pub async fn write_down(&mut self) {
         self.memory.close(PATIENCE).await;
         self.silences.close(PATIENCE);
@@ -152,7 +151,7 @@ impl Inbox {
         self.record.close(PATIENCE);
     }
 
-    /// Tells what was reported but not yet looked at.
+    /// Handles all queued reports.
     pub fn empty_reports(&mut self) {
         while let Ok(report) = self.reports.try_recv() {
             self.reported(report);
@@ -336,14 +335,15 @@ impl Inbox {
         }
     }
 
-    /// Queues a message to heart. The queue needs no bound of its own: heart has at most one job a group under
-    /// way, and `Asks` bounds the questions.
+    /// Queues a message for the heart process. The queue needs no bound: there is at most one job per group, and `Asks`
+    /// limits the requests.
     pub fn tell_heart(&self, message: ToHeart) {
-        // A closed queue means heart is gone, which the reading side notices.
+        // The reading side detects a dead heart process.
         let _ = self.to_heart.send(message);
     }
 
-    /// A Ctrl-C goes to every process of a terminal, and an impatient `kill` may too: heart decides what follows.
+    /// Logs and ignores a signal. Ctrl-C or `kill` may reach both processes, but the heart process controls the
+    /// shutdown.
     fn signal(&mut self, name: &str) {
         let who = if self.bridge.is_some() {
             "the heart process handles signals"

@@ -1,5 +1,5 @@
-//! One file of the state directory that is written anew whenever its text has changed, in a thread of its own: nobody waits for
-//! the disk, and of several texts only the newest counts. Not here: what stands in it.
+//! Rewrites one state file on a background thread, so that callers never wait for the disk. Only the newest content is
+//! written.
 
 use super::work::Report;
 use crate::protocol::{Finding, FindingKey, FindingKind};
@@ -9,14 +9,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
-/// Until a failed write is tried again; sooner where heart waits for it.
+/// The retry interval after a failed write that the core is waiting for. Other writes use `AGAIN`.
 const AWAITED_AGAIN: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// Makes the text when its turn has come, and what is reported once that is on disk.
+/// Lazily produces the content, and the report to send once it is on disk.
 type Text = Box<dyn FnOnce() -> (String, Option<Report>) + Send>;
 
-/// The way to the disk.
+/// The handle to the writer thread.
 #[derive(Debug)]
 pub struct Keeping {
     writer: Option<Sender<Text>>,
@@ -24,7 +24,7 @@ pub struct Keeping {
 }
 
 impl Keeping {
-    /// `lost` says what follows when it cannot be written.
+    /// Starts the thread. `lost` begins the finding for a failed write, and states the consequence.
     pub fn start(
         store: Store<Directory>,
         file: &'static str,
@@ -41,17 +41,18 @@ impl Keeping {
         Keeping { writer: spawned.is_ok().then_some(writer), ended: Some(ended) }
     }
 
-    /// Of several that wait only the last one is made.
+    /// Queues new content. If several calls are pending, only the last closure runs.
     pub fn keep(&self, text: impl FnOnce() -> String + Send + 'static) {
         self.keep_then(text, None);
     }
 
+    /// Queues new content, and sends `then` once it is on disk.
     pub fn keep_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<Report>) {
-        // Without a thread nothing is kept, and nothing else suffers.
+        // If the thread could not be started, only persistence is lost.
         let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(|| (text(), then))));
     }
 
-    /// Waits until it is written, at most `within`.
+    /// Waits up to `within` for pending writes.
     pub fn close(&mut self, within: Duration) {
         self.writer = None;
         if let Some(ended) = self.ended.take() {
@@ -66,7 +67,7 @@ fn write<D: Disk>(
     texts: &Receiver<Text>,
     notes: &UnboundedSender<Report>,
 ) {
-    // What could not be written, and what people were told it is about.
+    // The content that could not be written, and the key of its finding.
     let mut failed: Option<((String, Option<Report>), FindingKey)> = None;
     loop {
         let next = match &failed {
@@ -86,7 +87,7 @@ fn write<D: Disk>(
             (Ok(()), None) => continue,
             (Ok(()), Some(about)) => Report::Mended(about),
             (Err(error), _) => {
-                // A full disk is one trouble, however many files it keeps from being written.
+                // A full disk is one finding, however many files it affects.
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
                 let about = if whole { FindingKind::StateDirectory.into() } else { FindingKind::StateFile.of(file) };
                 failed = Some(((text, then), about.clone()));
@@ -96,7 +97,7 @@ fn write<D: Disk>(
                 Report::Found(Finding::new(about, text))
             }
         };
-        // After the main loop has gone there is nobody to tell.
+        // The channel closes when the main loop exits.
         let _ = notes.send(report);
     }
 }

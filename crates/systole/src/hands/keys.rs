@@ -1,5 +1,4 @@
-//! What frames prove on this node, and the wish to have the keys read anew. Hands sees no key: heart reads them.
-//! Not here: the reading (heart, beating/rekeying.rs).
+//! Tracks how heartbeats are authenticated, and asks the heart process to reload authkeys. No key crosses the bridge.
 
 use crate::bridge::ToHeart;
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use systole_config::Protection;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
-/// A disk may be slow.
+/// The timeout of a reload, which allows for a slow disk.
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// Why authkeys was not reloaded.
@@ -20,37 +19,39 @@ pub enum KeyReloadError {
     Timeout,
 }
 
-/// As heart said last.
+/// The authentication state that the heart process last reported.
 #[derive(Debug)]
 pub struct Proves {
     to_heart: UnboundedSender<ToHeart>,
     protection: watch::Sender<Option<Protection>>,
-    /// How each reading ended.
+    /// The result of the last reload.
     read: watch::Sender<Option<Result<(), KeyReloadError>>>,
 }
 
 impl Proves {
+    /// Starts with the protection that was configured at start-up.
     pub fn new(protection: Option<Protection>, to_heart: UnboundedSender<ToHeart>) -> Arc<Proves> {
         Arc::new(Proves { to_heart, protection: watch::Sender::new(protection), read: watch::Sender::new(None) })
     }
 
+    /// Returns how heartbeats are currently authenticated.
     pub fn protection(&self) -> Option<Protection> {
         self.protection.borrow().clone()
     }
 
-    /// Heart has read them.
+    /// Records the result of a reload.
     pub fn heard(&self, read: Result<Option<Protection>, String>) {
         let read = read.map(|protection| drop(self.protection.send_replace(protection)));
         self.read.send_replace(Some(read.map_err(KeyReloadError::Failed)));
     }
 
-    /// Gives what frames prove then.
+    /// Reloads the keys, and returns a description of the new protection.
     ///
     /// # Errors
-    /// Why the keys stay as they are.
+    /// Fails if authkeys is invalid or the reload times out.
     pub async fn read_anew(&self) -> Result<String, KeyReloadError> {
         let mut read = self.read.subscribe();
-        // A closed queue means that heart is gone; the wait below says so.
+        // If the heart process has exited, the wait below times out.
         let _ = self.to_heart.send(ToHeart::ReadKeys);
         match tokio::time::timeout(WITHIN, read.changed()).await {
             Ok(Ok(())) => {

@@ -1,8 +1,8 @@
-//! Says heart's last words when it has died and everything is released, so that the other nodes need not wait for their
-//! dead time. Not here: what they are (heart leaves them), whether everything is released (mod.rs).
+//! Sends a goodbye on behalf of a crashed heart process once all resources are stopped, so that the peers need not wait
+//! for `deadtime`.
 //!
-//! Nobody says them while any heart lives: the lock of heart is the proof. A recording of them is worth nothing later:
-//! they bear the life and the numbers of the heart that died, and the next one begins a new life.
+//! The goodbye is sent only if no heart process holds its lock. Replaying it later is harmless, because it carries the
+//! generation and sequence numbers of the crashed incarnation.
 
 use crate::bridge::Begin;
 use crate::files::keys;
@@ -22,21 +22,21 @@ use systole_sys::udp::OpenPort;
 use systole_sys::wait;
 use systole_wire::{Session, Stamp};
 
-/// The kernel may need a moment to let go of what a dead process held.
+/// The time that the kernel may need to release the lock of a dead process.
 const DEAD_WITHIN: Duration = Duration::from_secs(1);
-/// Media that do not open, and lines that do not take the bytes within this time, are left out.
+/// The timeout for sending. Links that are slower are skipped.
 const SAID_WITHIN: Duration = Duration::from_secs(2);
-/// And the look-up of a name this.
+/// The timeout for opening the links, including name resolution.
 const OPEN_WITHIN: Duration = Duration::from_millis(500);
-/// Above the pause after which media try to open again.
+/// Longer than the interval at which closed links are retried.
 const AGAIN_NS: u64 = 3_000_000_000;
-/// Between two looks at any of them.
+/// The polling interval of all waits in this module.
 const LOOK: Duration = Duration::from_millis(5);
 
-/// Says them on all media of ha.cf that open.
+/// Sends the goodbye on every link that can be opened.
 ///
 /// # Errors
-/// Why nothing was said, for the log.
+/// Fails if a new heart process is running, the keys cannot be read, or no link opens.
 pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> anyhow::Result<()> {
     let begin = begin.clone();
     let said = tokio::task::spawn_blocking(move || {
@@ -50,21 +50,22 @@ pub async fn say(begin: &Begin, messages: Vec<Message>, life: u64) -> anyhow::Re
     said.await?
 }
 
-/// Keeps the ports of the unicast media open for as long as this hands lives. The other machines hear a closed one as the
-/// word that nothing of this node is left, and it must not come before everything here is released.
+/// Keeps the unicast ports open for the lifetime of this process. Peers take a closed port as proof that this node runs
+/// nothing, so the ports must not close before all resources are stopped.
 pub fn hold_ports(begin: &Begin) -> Vec<OpenPort> {
     let port = |medium: &Medium| match medium {
         Medium::Ucast { port, .. } => Some((*port, false)),
         Medium::Ucast6 { port, .. } => Some((*port, true)),
         _ => None,
     };
-    let media = begin.configuration.media.iter().filter(|_| begin.configuration.hears_refusals());
-    let ports: BTreeSet<(u16, bool)> = media.filter_map(port).collect();
+    if !begin.configuration.hears_refusals() {
+        return Vec::new();
+    }
+    let ports: BTreeSet<(u16, bool)> = begin.configuration.media.iter().filter_map(port).collect();
     ports.into_iter().filter_map(|(port, ipv6)| OpenPort::hold(port, ipv6).ok()).collect()
 }
 
-/// # Errors
-/// A heart has the lock, so it speaks for this node.
+/// Fails if a heart process holds the lock, because only it may then send for this node.
 fn nobody_beats(run_dir: &Path) -> anyhow::Result<()> {
     let path = run_dir.join("heart.lock");
     let file = std::fs::OpenOptions::new()
@@ -72,7 +73,7 @@ fn nobody_beats(run_dir: &Path) -> anyhow::Result<()> {
         .open(&path)
         .with_context(|| format!("cannot open {}", path.display()))?;
     let end = Instant::now() + DEAD_WITHIN;
-    // Only a look: closed at once, a new heart finds the lock free.
+    // The lock is released on return, so a new heart process can take it.
     while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         if Instant::now() >= end {
             bail!("a new daemon is already running on this node");
@@ -82,7 +83,7 @@ fn nobody_beats(run_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each medium is tried until it opens or fails; the names in `ucast` are looked up meanwhile.
+/// Tries each link until it opens or fails, which includes resolving `ucast` host names.
 fn open(media: &mut Media, count: usize) -> anyhow::Result<()> {
     let (mut now, end) = (wait::monotonic_ns(), Instant::now() + OPEN_WITHIN);
     let (mut opened, mut failed) = (0, BTreeMap::new());
@@ -93,7 +94,7 @@ fn open(media: &mut Media, count: usize) -> anyhow::Result<()> {
                 false => drop(failed.insert(change.link.0, change.why)),
             }
         }
-        // As if the pause of the media had passed: nobody here has time for it.
+        // Advance the links' clock to skip their retry delay.
         now += AGAIN_NS;
         std::thread::sleep(LOOK);
     }
@@ -110,14 +111,14 @@ fn send(begin: &Begin, mut session: Session, messages: &[Message]) -> anyhow::Re
     let now = wait::monotonic_ns();
     let ttl = u32::try_from(begin.configuration.core.nodes.len()).unwrap_or(u32::MAX).saturating_add(1);
     let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: "0.00 0.00 0.00 1/1 1".into(), ttl };
-    // Before the goodbye, which would sound like that of a daemon that was stopped.
+    // Report the crash first, because the goodbye alone looks like a clean stop.
     let died = messages.first().map(|goodbye| Message { sequence: None, body: Aside::Died.body(), ..goodbye.clone() });
     let others = begin.configuration.core.nodes.iter().filter(|node| **node != begin.configuration.core.me);
     let to_each =
         died.iter().flat_map(|died| others.clone().map(|to| Message { to: Some(to.clone()), ..died.clone() }));
     for said in &to_each.chain(messages.iter().cloned()).collect::<Vec<_>>() {
         let written = session.write(said, &stamp, None, media.has_line())?;
-        // Not as a beat: of those a serial line keeps only the newest.
+        // Do not send as a heartbeat: a serial link keeps only the newest of those.
         media.send(written, Weight::Word, now);
     }
     while !media.is_flushed() && Instant::now() < end {

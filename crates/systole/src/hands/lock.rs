@@ -1,5 +1,4 @@
-//! Only one hands at a time may touch the resources of a node: a lock in the run directory.
-//! Not here: what is done under it.
+//! The lock in the run directory that lets only one hands process manage the resources of a node.
 
 use crate::seldom::Once;
 use rustix::fs::{FlockOperation, flock};
@@ -10,12 +9,12 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long an older hands may take before the log says that it is waited for.
+/// A wait for the lock is logged after this time.
 const QUIET: Duration = Duration::from_secs(1);
-/// Between two looks; flock has no deadline of its own, and a thread that waits in it could not be ended.
+/// The polling interval. flock has no timeout, and a thread blocked in it could not be cancelled.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Held as long as the file is open; the kernel lets go when the process ends, however it ends.
+/// Holds the lock until dropped. The kernel also releases it if the process dies.
 #[derive(Debug)]
 pub struct HandsLock {
     _file: File,

@@ -1,6 +1,5 @@
-//! The node's log: each line goes to every target that ha.cf and `--log` name, each with its own thread and
-//! bounded queue, so that a full disk, a stopped terminal or a dead syslog delays neither hands nor its neighbours.
-//! Not here: what the lines say (news), how each target spells them.
+//! Writes log lines to every target in ha.cf and `--log`. Each target has its own thread and bounded queue, so that a
+//! full disk, a stopped terminal or a dead syslog delays nothing else.
 
 mod files;
 mod limit;
@@ -41,8 +40,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens every target. One that cannot be opened is named once on standard error and tried again with
-    /// each line; the log itself always opens.
+    /// Opens every target. A target that fails is reported once on standard error and retried with each line.
     pub fn open(begin: &Begin) -> Log {
         let warn: Warn = Arc::new(|text: &str| eprintln!("systole: {text}"));
         Log::open_with(begin, Path::new(SYSLOG), &warn)
@@ -77,7 +75,7 @@ impl Log {
         self.put(wall_ms(), level, text, None);
     }
 
-    /// Logs what the core told, as its sentences.
+    /// Logs an event.
     pub fn tell(&mut self, at_ms: u64, event: &Event) {
         let mut event_once = Some(event);
         for (level, text) in self.words.log(event, self.pid) {
@@ -85,19 +83,19 @@ impl Log {
         }
     }
 
-    /// When [`Log::settle`] has something to say, if no other line comes before.
+    /// Returns when [`Log::settle`] next has a repeat count to log.
     pub fn settles_at(&self) -> Option<Instant> {
         self.limit.next_due()
     }
 
-    /// Says how often held-back lines were repeated, for those whose time is over.
+    /// Logs the repeat counts of suppressed lines whose window has ended.
     pub fn settle(&mut self, now: Instant) {
         for (level, text) in self.limit.due(now) {
             self.send(Line::new(wall_ms(), level, &text, None, &self.node, self.pid));
         }
     }
 
-    /// Writes what is queued and ends; waits at most `within`, because a hung disk must not keep a node from ending.
+    /// Flushes the queues. Waits at most `within`, because a hung disk must not prevent the exit.
     pub fn close(mut self, within: Duration) {
         self.settle(Instant::now() + limit::WINDOW);
         let until = Instant::now() + within;
@@ -121,7 +119,7 @@ impl Log {
     }
 }
 
-/// The targets in force. Nothing named at all means syslog with facility daemon, as a node without a log is blind.
+/// Returns the configured targets. The default is syslog with facility `daemon`, so that there is always a log.
 fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Target>> {
     let logging = &begin.configuration.logging;
     let debug = logging.debug > 0;
@@ -150,7 +148,7 @@ fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Tar
     let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let spell: fn(&Line) -> String = match begin.log {
         LogTarget::Syslog => return all,
-        // The journal reads syslog too; the same line twice helps nobody.
+        // The journal also receives syslog, so avoid duplicates.
         LogTarget::Human if journal && facility.is_some() => return all,
         LogTarget::Human if journal => stdout::journal,
         LogTarget::Human if colour => |line| stdout::human(line, true),

@@ -1,5 +1,5 @@
-//! Keeps generation, identity and the peers' numbers on disk without making anybody wait for the disk.
-//! Not here: the files and how they are written (crate::state).
+//! Persists the generation, the UUID and the peers' sequence numbers in the background. See `crate::state` for the
+//! files.
 
 use super::work::Report;
 use crate::bridge::{Begin, Level};
@@ -14,22 +14,22 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Until a failed write is tried again, and until the next look whether all is still there.
+/// The interval for retrying a failed write and for checking that the files still exist.
 const AGAIN: Timer = Timer::new("state-check", Duration::from_secs(30));
-/// A write that takes longer is told of.
+/// A write that takes longer is reported as hung.
 const HANGS: Duration = Duration::from_secs(10);
 
-/// The newest values win; older ones that were not written yet need not be.
+/// The handle to the writer task. Only the newest values are written.
 #[derive(Debug)]
 pub struct Memory<D = Directory> {
     newest: watch::Sender<Kept>,
-    /// Before [`Memory::begin`].
+    /// The writer, until [`Memory::begin`] starts it.
     waiting: Option<(Keeper<D>, watch::Receiver<Kept>)>,
     task: Option<JoinHandle<()>>,
 }
 
 impl Memory<Directory> {
-    /// Remembers, and writes nothing yet. Peers on disk that are not in ha.cf will be forgotten.
+    /// Creates the handle without writing. Stored peers that are not in ha.cf will be dropped.
     pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Memory<Directory> {
         Memory::on(Directory::new(&begin.state_dir), begin, notes)
     }
@@ -45,19 +45,19 @@ impl<D: Disk + Clone + Send + 'static> Memory<D> {
         Memory { newest, waiting: Some((keeper, values)), task: None }
     }
 
-    /// Starts the writer, once the lock says that no other hands writes; failures are reported as error lines.
+    /// Starts the writer. The caller must hold the lock of the hands process.
     pub fn begin(&mut self) {
         if let Some((keeper, values)) = self.waiting.take() {
             self.task = Some(tokio::spawn(keeper.run(values)));
         }
     }
 
-    /// Has it written soon.
+    /// Schedules a write of the generation.
     pub fn remember(&self, generation: u64) {
         self.newest.send_modify(|kept| kept.generation = kept.generation.max(Generation(generation)));
     }
 
-    /// Has it written soon how far a peer was heard.
+    /// Schedules a write of a peer's sequence number.
     pub fn remember_peer(&self, node: NodeName, heard: Heard) {
         self.newest.send_modify(|kept| state::peers::join(&mut kept.peers, [(node, heard)].into()));
     }
@@ -79,13 +79,13 @@ struct Keeper<D> {
     place: PathBuf,
     nodes: Vec<NodeName>,
     notes: UnboundedSender<Report>,
-    /// What is amiss with it.
+    /// The text of the open finding, if any.
     told: Option<String>,
 }
 
 impl<D: Disk + Clone + Send + 'static> Keeper<D> {
     async fn run(mut self, mut values: watch::Receiver<Kept>) {
-        // Heart has written what it knew when it began, unless it could not: so look at once.
+        // Check immediately, because the heart process may have failed to write at start-up.
         let mut pause = Duration::ZERO;
         let mut written: Option<Kept> = None;
         loop {
@@ -106,10 +106,10 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
         }
     }
 
-    /// Tells whether all is on disk. `again`: it was, so that what has to be written now was taken away.
+    /// Returns true if everything is on disk. `again` means that it was before, so any write repairs an outside change.
     async fn keep(&mut self, kept: &Kept, again: bool) -> bool {
         let (store, nodes, wanted) = (self.store.clone(), self.nodes.clone(), kept.clone());
-        // A disk that has filled up is told before something has to be kept.
+        // Report a full disk before a write depends on it.
         let mut work = tokio::task::spawn_blocking(move || {
             let written = state::keep(&store, &wanted, &nodes)?;
             let room = store.has_room().map_err(state::SaveError::NoRoom);

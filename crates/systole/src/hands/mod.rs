@@ -1,5 +1,6 @@
-//! hands: the ordinary process beside heart. It runs the resources, writes the logs, answers people.
-//! Here is the order of its life; not how a resource is run (executor) nor what comes in (inbox).
+//! The hands process: runs the resources, writes the logs and serves the control socket, at normal priority.
+//!
+//! This file contains start-up and shutdown. See `executor` for resources and `inbox` for input.
 
 pub mod agent;
 pub mod asides;
@@ -69,23 +70,22 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use work::{Report, Work};
 
-/// How long the end may wait for a disk, each time. Unit tests read what was written, on a disk that other tests keep busy.
+/// The timeout of each flush at exit. It is longer in unit tests, which read the result from a busy disk.
 const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
-/// A thread that has nothing to do; the state directory is looked at more often.
+/// How long an idle blocking thread lives. The check of the state directory uses it more often than that.
 const THREAD_STAYS: Duration = Duration::from_secs(120);
-/// Questions that wait for the main loop.
+/// The queue length for control requests.
 const REQUESTS: usize = 64;
-/// The first line of the bridge holds the whole configuration: a thousand groups with their services are more than a MiB.
+/// The size limit of the start-up message. The configuration of a thousand groups exceeds 1 MiB.
 const BEGIN_MAX: usize = 8 << 20;
 
-/// Runs hands on the bridge that heart put on standard input.
+/// Runs the hands process. Standard input is the socket to the heart process.
 pub fn main() -> ExitCode {
-    // Heart's protection against the out-of-memory killer is not for us, nor for the services that inherit from us.
+    // Drop the inherited protection from the OOM killer, so that services do not inherit it too.
     let _ = systole_sys::realtime::oom_score_adj(0);
     let ended = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {
         bridge.set_nonblocking(true)?;
-        // One thread for work that blocks is there from the beginning, and used at least each half minute: where none can be made,
-        // because the machine has no room for more, tokio would panic without any.
+        // Start one blocking thread now and keep it alive. tokio panics if it has none and cannot create one.
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().thread_keep_alive(THREAD_STAYS).build()?;
         drop(runtime.spawn_blocking(|| {}));
@@ -93,7 +93,7 @@ pub fn main() -> ExitCode {
             let bridge = UnixStream::from_std(bridge)?;
             live(bridge, executor).await
         });
-        // A disk that hangs must not keep a process whose work is done.
+        // A hung disk must not prevent the exit.
         runtime.shutdown_timeout(PATIENCE);
         ended
     });
@@ -112,7 +112,7 @@ fn executor(begin: &Begin, reports: mpsc::UnboundedSender<Report>) -> executor::
     executor::Executor::with(&begin.configuration, reports, &around)
 }
 
-/// What the control socket tells beside heart's answers.
+/// Collects the state that the control socket needs.
 fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
     control::Beside {
         proves: Some(Arc::clone(&inbox.proves)),
@@ -133,7 +133,7 @@ fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
     }
 }
 
-/// One life: begin, wait for the lock, look, work, end.
+/// Runs the life cycle: read the configuration, take the lock, inspect the groups, execute jobs, shut down.
 async fn live<W: Work + readiness::Groups>(
     bridge: UnixStream,
     make: impl FnOnce(&Begin, mpsc::UnboundedSender<Report>) -> W,
@@ -151,7 +151,7 @@ async fn live<W: Work + readiness::Groups>(
     };
     let taken = inbox.beside(lock::take(&begin.run_dir, waiting)).await;
     let (ended, _lock) = match taken {
-        // Nothing was begun here yet: whatever still runs belongs to the older hands, which releases it.
+        // This process has started nothing. The previous one stops whatever still runs.
         Err(ended) => (ended, None),
         Ok(lock) => {
             let lock = lock.with_context(|| format!("cannot create a lock file in {}", begin.run_dir.display()))?;
@@ -172,7 +172,7 @@ async fn live<W: Work + readiness::Groups>(
             shutdown.abort();
             let _ = std::fs::remove_file(control::path(&begin.run_dir));
             if matches!(ended, Next::End) && work.spares_for().is_some() {
-                // Once heart is gone another one may start here and read it.
+                // Flush first: once the heart process exits, a new one may start and read the state.
                 inbox.write_down().await;
                 inbox.tell_heart(ToHeart::Stays);
                 while !matches!(inbox.next().await, Next::HeartDied) {}
@@ -203,16 +203,16 @@ fn start_background_tasks(begin: &Arc<Begin>, inbox: &Inbox, reporter: &mpsc::Un
     host_names::start(begin);
 }
 
-/// Says `Ready` after a look at every group, then works until heart ends.
+/// Inspects every group, sends `Ready`, then executes requests until the heart process exits.
 async fn look_and_work<W: Work>(inbox: &mut Inbox, work: &mut W) -> Next {
-    // Heart may die again before it can say so.
+    // Apply stored maintenance now, because the heart process may crash again before it sends `Maintain`.
     let pause = inbox.pauses.read();
     if let Some(pause) = pause.as_ref().filter(|pause| pause.left_ms > 0) {
         work.spare(&pause.groups, Duration::from_millis(pause.left_ms.into()));
     }
     match inbox.beside(work.inspect_all()).await {
         Ok(found) => {
-            // Where addresses belong, too: without that heart would have a group started that has no place yet.
+            // Send the address placements before `Ready`, or the core could start a group that has no interface yet.
             inbox.empty_reports();
             inbox.silences.all().into_iter().for_each(|known| inbox.tell_heart(ToHeart::News(known)));
             pause.into_iter().for_each(|pause| inbox.tell_heart(ToHeart::News(Input::Paused { pause })));
@@ -232,13 +232,13 @@ async fn look_and_work<W: Work>(inbox: &mut Inbox, work: &mut W) -> Next {
     }
 }
 
-/// Heart is gone and refreshes nothing any more: nothing of ours may go on running.
+/// Stops all resources after a crash of the heart process, which no longer renews this node's claims.
 async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
     let died = tokio::time::Instant::now();
     // Heartbeat's line, which people search for.
     inbox.log.say(Level::Crit, "Emergency Shutdown: Master Control process died.");
     inbox.log.say(Level::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
-    // With heart gone nothing can interrupt this: the bridge is closed and signals are only noted.
+    // Nothing can interrupt this: the bridge is closed and signals are only logged.
     let released = inbox.beside(work.release_everything()).await;
     inbox.empty_reports();
     let released = match stay(inbox, work, begin).await {
@@ -251,7 +251,7 @@ async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
         return;
     }
     let (messages, life) = std::mem::take(&mut inbox.last_words);
-    // Later than that they have their verdict, and would only see this node come back to leave.
+    // After `deadtime` the peers consider this node dead, and a goodbye would briefly revive it.
     if !messages.is_empty() && died.elapsed() < begin.configuration.core.timing.deadtime() {
         match last_words::say(begin, messages, life).await {
             Ok(()) => inbox.log.say(Level::Crit, "Notified the peers that all resources on this node are stopped."),
@@ -271,18 +271,18 @@ fn tell_released(inbox: &mut Inbox, released: bool) {
     inbox.log.say(Level::Crit, text);
 }
 
-/// What became of that which runs on for the next heart.
+/// The outcome of waiting for a new heart process to adopt the running groups.
 enum Stay {
-    /// There is none.
+    /// No group had to be kept running.
     Needless,
-    /// The next heart has it.
+    /// A new heart process adopted the groups.
     Succeeded,
-    /// None came before the end.
+    /// No heart process started in time.
     Over { released: bool },
 }
 
-/// Without heart, what is under maintenance runs on for the next one, up to the end of that, and after a planned restart everything,
-/// for as long as the others wait. Longer it must not: another node takes it then, and two would write to one disk.
+/// Keeps groups running for a new heart process: until maintenance ends, or during a planned restart for as long as the
+/// peers wait. Then stops them, because a peer takes over and two nodes must not write to one disk.
 async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
     let Some(left) = work.spares_for() else { return Stay::Needless };
     let seconds = left.as_secs();
@@ -301,7 +301,7 @@ async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
     Stay::Over { released }
 }
 
-/// The first line of the bridge.
+/// Reads the start-up message.
 async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<Begin> {
     let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("cannot read from the heart process")?;
     let Some(line) = line else { bail!("the heart process exited before sending the configuration") };
@@ -321,7 +321,7 @@ const SIGNALS: [(&str, SignalKind); 4] = [
     ("SIGQUIT", SignalKind::quit()),
 ];
 
-/// Opens everything that comes in; what belongs to the control socket is handed back until the lock is ours.
+/// Builds the inbox. Also returns the channels for the control socket, which opens only once the lock is held.
 fn sit_down(
     begin: &Begin,
     reading: BufReader<tokio::net::unix::OwnedReadHalf>,
@@ -333,7 +333,7 @@ fn sit_down(
     tokio::spawn(outbox::write(writing, messages));
     let (asker, requests) = mpsc::channel(REQUESTS);
     let (publish, known) = watch::channel(None);
-    // Handlers, not "ignore": what is ignored here would be ignored by every script and service started from here.
+    // Install handlers instead of ignoring the signals, because child processes would inherit ignored ones.
     let signals = SIGNALS.into_iter().map(|(name, kind)| Ok((name, signal(kind)?)));
     let history = history::History::open(begin, to_heart.clone(), reporter.clone());
     let comparing = comparing::Comparing::new(&begin.configuration, to_heart.clone(), Arc::clone(&history));

@@ -1,5 +1,4 @@
-//! What has happened, in words: lines for the log, and a sentence for people who know their services and not this program.
-//! Not here: the wording of each event (table), where the sentences go (log, history, notices).
+//! Formats events as log lines, and as messages for the history and notifications. See table.rs for the wording.
 
 mod table;
 #[cfg(test)]
@@ -13,22 +12,22 @@ use std::sync::Arc;
 use systole_config::Configuration;
 use systole_core::{Event, NodeName};
 
-/// How much an event matters to somebody who is not looking.
+/// The importance of an event for notifications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// It explains others.
+    /// Only gives context to other events.
     Detail,
-    /// Worth a notice.
+    /// Causes a notification.
     News,
-    /// Something has to be done, or soon.
+    /// Causes a notification and needs action.
     Trouble,
 }
 
-/// What people can be told of.
+/// Anything that can appear in the history or a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fact {
     Event(Event),
-    /// The daemon of that node ended without a word, and the rest of it has released everything: it was not stopped by anybody.
+    /// The heart process of this peer crashed, and its hands process stopped all resources.
     Died(NodeName),
     Found(Finding),
     Mended(Finding),
@@ -40,28 +39,28 @@ impl From<Event> for Fact {
     }
 }
 
-/// What sentences need to know besides the event.
+/// Formats events with the node and group names of the configuration.
 #[derive(Debug, Clone)]
 pub struct Words {
     pub me: NodeName,
-    /// How people call a group, by its key.
+    /// The display name of each group, by key.
     called: BTreeMap<String, String>,
-    /// Line and home of each group, by its key.
+    /// The haresources line and home node of each group, by key.
     lines: Arc<BTreeMap<String, (String, NodeName)>>,
 }
 
-/// All that is said of one event.
+/// The log lines and the user message for one event.
 struct Row {
     log: Vec<(Level, String)>,
     people: Option<(Weight, String)>,
 }
 
-/// What the sentences of the table can name besides the fields of their event.
+/// The values that the templates can use besides the fields of their event.
 struct Names<'a> {
     me: &'a NodeName,
-    /// Of heart.
+    /// The pid of the heart process.
     pid: u32,
-    /// The groups of the event as the log calls them, and as people do.
+    /// The groups of the event: `key` for the log, `name` for user messages.
     key: &'a str,
     name: &'a str,
     /// The group's line in haresources, and whether its home is another node.
@@ -73,6 +72,7 @@ struct Names<'a> {
 }
 
 impl Words {
+    /// Collects the names from the configuration.
     pub fn new(configuration: &Configuration) -> Words {
         let called = systole_config::labels(&configuration.groups);
         let lines =
@@ -80,7 +80,7 @@ impl Words {
         Words { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
     }
 
-    /// Its name, else its first address, else its key.
+    /// Returns a group's display name: its name, else its first address, else its key.
     pub fn group<'a>(&'a self, key: &'a str) -> &'a str {
         self.called.get(key).map_or(key, String::as_str)
     }
@@ -93,10 +93,10 @@ impl Words {
         }
     }
 
-    /// Nothing for what tells people nothing.
+    /// Returns the importance and the user message, or `None` if the event is only logged.
     pub fn of(&self, fact: &Fact) -> Option<(Weight, String)> {
         Some(match fact {
-            // Another node tells them.
+            // Another node sends the notification.
             Fact::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
                 (Weight::Detail, self.row(event, 0).people?.1)
             }
@@ -109,7 +109,7 @@ impl Words {
         })
     }
 
-    /// The lines of an event in the log of the heart with this process id.
+    /// Returns the log lines for an event. `pid` is that of the heart process.
     pub fn log(&self, event: &Event, pid: u32) -> Vec<(Level, String)> {
         self.row(event, pid).log
     }

@@ -1,5 +1,5 @@
-//! Writes the messages of hands to heart. Those for other nodes are spaced out, because both hearts drop what comes too quickly.
-//! Not here: reading from heart (inbox.rs), the limit itself (heart, beating).
+//! Writes messages to the heart process. Messages for peers are paced, because both nodes drop those that exceed the
+//! relay's rate limit.
 
 use crate::bridge::ToHeart;
 use std::collections::VecDeque;
@@ -9,9 +9,9 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
 
-/// Heart relays one message of a peer in 10 ms.
+/// The interval between peer messages. The relay passes one per 10 ms.
 const GAP: Duration = Duration::from_millis(15);
-/// Any message between nodes may be lost, so more than these are dropped.
+/// The queue limit. Dropping is safe, because any message between nodes may be lost.
 const WAITING_MAX: usize = 64;
 
 /// Runs until either end is gone.

@@ -1,5 +1,5 @@
-//! `#@ web` in ha.cf: the page is served by the package's own unit, which runs without rights. Hands says where it is to listen,
-//! and has systemd start, renew or stop it. Not here: the page itself (ctl/web); this process opens no TCP port.
+//! Implements `#@ web` by configuring, starting and stopping the unprivileged systemd unit that serves the status page.
+//! The daemon itself opens no TCP port.
 
 use super::agent::systemd::{Bus, Unit};
 use super::agent::{Action, Failure, Limits};
@@ -15,12 +15,13 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 const UNIT: &str = "systole-web.service";
-/// Beside the three files, and for the unit in the run directory: the word that browsers from elsewhere must know.
+/// The file with the access token for remote browsers. It is copied from the configuration directory to the run
+/// directory.
 pub const WORD: &str = "webtoken";
-/// In the run directory, which outlives the daemon: one address a line.
+/// The file with one listen address per line. It is in the run directory, which outlives the daemon.
 const FILE: &str = "web";
 const WITHIN: Duration = Duration::from_secs(20);
-/// Until it is tried again.
+/// The retry interval.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// Why the status page is not served.
@@ -41,10 +42,10 @@ pub enum StatusPageError {
     Unit(Failure),
 }
 
-/// Where the daemon of this machine wants the page to be served; nothing where its files say nothing.
+/// Returns the listen addresses that the daemon has configured, if any.
 ///
 /// # Errors
-/// As the kernel says, and for a line that is no address.
+/// Fails if the file is unreadable or contains an invalid address.
 pub fn wanted(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
     let text = match std::fs::read_to_string(run_dir.join(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -54,14 +55,13 @@ pub fn wanted(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
     text.lines().map(address).collect()
 }
 
-/// Does that concern other machines?
+/// Returns true if other hosts can reach any of these addresses.
 pub fn is_open(places: &[SocketAddr]) -> bool {
     places.iter().any(|place| !place.ip().is_loopback())
 }
 
-/// Has the page served as ha.cf says.
+/// Applies the configuration, retrying until that succeeds.
 pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
-    // A closed channel means that hands ends.
     let about = FindingKind::WebPage;
     loop {
         match begin.settle().await {
@@ -73,7 +73,7 @@ pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
                 return;
             }
             Err(why) => {
-                // No service hangs on it.
+                // Only a remark, because no service depends on the page.
                 let finding = Finding::new(about, format!("#@ web: cannot serve the status page: {why}"));
                 let _ = notes.send(Report::Found(Finding { remark: true, ..finding }));
             }
@@ -82,7 +82,7 @@ pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
     }
 }
 
-/// What is needed for it.
+/// The unit of the status page and its configuration.
 #[derive(Debug)]
 pub struct Serving {
     places: Vec<SocketAddr>,
@@ -92,6 +92,7 @@ pub struct Serving {
 }
 
 impl Serving {
+    /// Takes the addresses and directories from the start-up message.
     pub fn of(begin: &Begin) -> Serving {
         Serving {
             places: begin.configuration.web.clone(),
@@ -101,17 +102,17 @@ impl Serving {
         }
     }
 
-    /// What was done, if anything.
+    /// Reconciles the unit with the configuration. Returns a log message if anything was done.
     ///
     /// # Errors
-    /// Why the page is not served.
+    /// Fails if the token is missing or the unit cannot be configured or started.
     pub async fn settle(&self) -> Result<Option<String>, StatusPageError> {
         if self.places.is_empty() {
             if std::fs::remove_file(self.run_dir.join(FILE)).is_err() {
                 return Ok(None);
             }
             let _ = std::fs::remove_file(self.run_dir.join(WORD));
-            // An enabled unit goes back to the usual place.
+            // An enabled unit returns to its default address.
             let enabled = self.unit.is_enabled().await;
             self.act(Action::Stop).await?;
             if enabled {
@@ -138,7 +139,7 @@ impl Serving {
         Ok(Some(format!("The status page is served by {UNIT}: http://{}/", lines.join("/ http://"))))
     }
 
-    /// Writes a file for the process of the unit, which may read nothing of root's; true when it was another one before.
+    /// Writes a file that the unprivileged unit can read. Returns true if its content changed.
     fn say(&self, name: &str, text: &[u8]) -> io::Result<bool> {
         if std::fs::read(self.run_dir.join(name)).is_ok_and(|known| known == text) {
             return Ok(false);

@@ -1,5 +1,5 @@
-//! Keeps on disk until when nothing is touched for maintenance (`maintenance` in the state directory), and waits for the next
-//! heart when this one has died meanwhile. Not here: its form (state, pauses.rs), what follows from it (core).
+//! Persists the maintenance state, and waits for a new heart process while groups run without one. See state/pauses.rs
+//! for the file format.
 
 use super::keeping::Keeping;
 use super::work::Report;
@@ -15,10 +15,10 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{sleep, timeout};
 
 const FILE: &str = "maintenance";
-/// Between two looks for another heart.
+/// The polling interval while waiting for a new heart process.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// The way to the disk.
+/// The state file `maintenance`.
 #[derive(Debug)]
 pub struct Pauses {
     store: Store<Directory>,
@@ -27,20 +27,21 @@ pub struct Pauses {
 }
 
 impl Pauses {
+    /// Starts the writer thread.
     pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Pauses {
         let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
         let lost = "cannot save the maintenance state, so it would not survive a daemon restart";
         Pauses { keeping: Keeping::start(store.clone(), FILE, lost, notes.clone()), store, notes }
     }
 
-    /// What is in force by the clock of this machine. An unreadable file is no maintenance, and says so.
+    /// Returns the stored maintenance unless it has expired. An unreadable file is logged and counts as no maintenance.
     pub fn read(&self) -> Option<Pause> {
         let why = match self.store.read(FILE) {
             Found::Absent => return None,
             Found::Unreadable(error) => error.to_string(),
             Found::Bytes(bytes) => match pauses::parse(&bytes, wall_ms()) {
                 Some(None) if !bytes.is_empty() => {
-                    // Should the wall clock go back it would begin anew at the next start.
+                    // Clear the expired record, or a clock that is set back would revive it at the next start.
                     self.keeping.keep(String::new);
                     return None;
                 }
@@ -56,18 +57,19 @@ impl Pauses {
         None
     }
 
+    /// Schedules a write of the maintenance state.
     pub fn keep(&self, pause: &Pause) {
         let text = pauses::text(pause, wall_ms());
         self.keeping.keep(|| text);
     }
 
-    /// Waits until it is written, at most `within`.
+    /// Waits up to `within` for pending writes.
     pub fn close(&mut self, within: Duration) {
         self.keeping.close(within);
     }
 }
 
-/// Waits until another heart than `before` runs here; false when none came within that time, or this machine is being shut down.
+/// Waits for a heart process whose pid is not `before`. Returns false on timeout or system shutdown.
 pub async fn succeeded(run_dir: &Path, before: u32, within: Duration) -> bool {
     let looks = async {
         while running::pid(run_dir).is_none_or(|pid| pid == before) {

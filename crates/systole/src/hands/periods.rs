@@ -1,5 +1,5 @@
-//! Since when each group runs here or is down, kept for the next daemon in the run directory. A boot empties it and ends them all.
-//! Not here: what counts as a period (systole-core, observer).
+//! Saves since when each group has been running or down, for the next daemon. The file is in the run directory, so a
+//! boot resets it.
 
 use super::keeping::Keeping;
 use crate::state::{self, Directory, Store, Writer};
@@ -8,12 +8,12 @@ use systole_core::observer::Periods;
 
 const FILE: &str = "periods";
 
-/// A missing or damaged file only makes `status` say "at least".
+/// Reads the periods. A missing or damaged file only makes `status` say "at least".
 pub fn read(run_dir: &Path) -> Option<Periods> {
     state::left(run_dir, FILE)
 }
 
-/// For the same reason a failed write is reported to nobody.
+/// Starts the writer. Failures are not reported, because losing the file does little harm.
 pub fn keeping(run_dir: &Path) -> Keeping {
     let store = Store::new(Directory::until_boot(run_dir), Writer::Hands);
     Keeping::start(store, FILE, "cannot save the uptime of the groups", tokio::sync::mpsc::unbounded_channel().0)

@@ -1,5 +1,4 @@
-//! Writes the recording of this node to files in one directory; the newest are kept.
-//! Not here: what is in them (systole-core, record.rs), and when a new one begins (heart).
+//! Writes the recording to rotating files in one directory. The heart process decides when a new file begins.
 
 use super::work::Report;
 use crate::bridge::Level;
@@ -18,20 +17,20 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Lines that wait for the disk; more are dropped and counted.
 const QUEUE: usize = 512;
 const STACK: usize = 128 * 1024;
-/// Bytes of one write.
+/// The target size of one write, in bytes.
 const BATCH: usize = 64 * 1024;
 /// Old files are deleted to keep within this number of files and bytes, the new file included (heart ends a file
 /// at 16 MiB).
 const FILES: usize = 32;
 const BYTES: u64 = 48 << 20;
-/// Between two tries on a disk that is full or broken.
+/// The retry interval on a full or broken disk.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// The end of the recording at the inbox.
+/// The handle to the writer thread.
 #[derive(Debug)]
 pub struct Record {
     queue: Option<SyncSender<Vec<u8>>>,
-    /// Lines that were not written since the last head; while it is not 0, nothing but a head is taken.
+    /// The number of lines lost since the last header. While it is non-zero, only a header is accepted.
     lost: Arc<AtomicU64>,
     asked: Option<Instant>,
     ended: Receiver<()>,
@@ -69,7 +68,8 @@ impl Record {
         Record { queue, lost, asked: None, ended }
     }
 
-    /// Queues one line without its newline; never waits. Gives a number of lost lines when heart shall begin a new file.
+    /// Queues a line, given without its newline. Never blocks. Returns the number of lost lines if a new file must be
+    /// requested.
     pub fn take(&mut self, line: &[u8]) -> Option<u64> {
         let queue = self.queue.as_ref()?;
         let lost = self.lost.load(Ordering::Relaxed);
@@ -78,7 +78,7 @@ impl Record {
             owned.extend_from_slice(line);
             owned.push(b'\n');
             if queue.try_send(owned).is_ok() {
-                // What the writer fails to write from now on counts anew.
+                // Subtract instead of resetting, to keep losses that the writer adds concurrently.
                 self.lost.fetch_sub(lost, Ordering::Relaxed);
                 return None;
             }
@@ -143,12 +143,12 @@ impl Writer {
         if begins {
             self.file = None;
             let (mut file, path) = create(&self.directory)?;
-            // An empty one would push out one that can still be played.
+            // Delete the file on failure: empty files would rotate out usable recordings.
             file.write_all(batch).inspect_err(|_| drop(std::fs::remove_file(path)))?;
             self.file = Some(file);
             return Ok(());
         }
-        // Without a file there was a failure before, and what follows it could not be played.
+        // There is no file after a failure, and the lines that follow a gap could not be replayed.
         self.file.as_mut().map_or(Ok(()), |file| file.write_all(batch))
     }
 
@@ -168,7 +168,7 @@ impl Writer {
     }
 }
 
-/// Makes the next file, after the oldest have made room. For root alone: it tells who serves what, and how.
+/// Deletes the oldest files and creates the next. Only root may read it, because it describes the cluster's services.
 fn create(directory: &Path) -> io::Result<(File, PathBuf)> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut files = found(directory)?;

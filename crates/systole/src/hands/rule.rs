@@ -1,5 +1,4 @@
-//! Keeps on disk what this node has agreed to, and tells heart when it is there: only then is it followed. That is the rule of the
-//! third voice, and the rights of its copies. Not here: the forms of the files (state/), the rules (core).
+//! Persists the quorum rule and the write grants. The core acts on them only after the write is confirmed.
 
 use super::keeping::Keeping;
 use super::work::Report;
@@ -9,15 +8,17 @@ use systole_core::right::Record;
 use systole_core::{Agreed, GroupId, Input};
 use tokio::sync::mpsc::UnboundedSender;
 
+/// The writers of the state files `rule` and `rights`.
 #[derive(Debug)]
 pub struct Rule {
-    /// Nothing without a third voice.
+    /// `None` without a witness or third node.
     rule: Option<Keeping>,
-    /// Nothing without a copy.
+    /// `None` without replicas.
     rights: Option<Keeping>,
 }
 
 impl Rule {
+    /// Starts the writers that the configuration needs.
     pub fn new(begin: &Begin, notes: &UnboundedSender<Report>) -> Rule {
         let store = || Store::new(Directory::new(&begin.state_dir), Writer::Hands);
         let (keeping, core) =
@@ -32,11 +33,13 @@ impl Rule {
         }
     }
 
+    /// Persists the quorum rule, then confirms that to the core.
     pub fn keep(&self, agreed: Agreed) {
         let Some(file) = &self.rule else { return };
         file.keep_then(move || rule::text(agreed), Some(Report::News(Input::RuleWritten { agreed })));
     }
 
+    /// Persists the write grants, then confirms that to the core.
     pub fn keep_rights(&self, records: Vec<(GroupId, Record)>) {
         let (Some(file), text) = (&self.rights, rights::text(&records)) else { return };
         file.keep_then(move || text, Some(Report::News(Input::RightsWritten { records })));

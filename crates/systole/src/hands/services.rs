@@ -1,46 +1,48 @@
-//! What people should know of single services at this moment: what takes long, what is not watched, what is not as it should be.
-//! Not here: finding it out (executor, watching), showing it (ctl/status).
+//! Reports the state of individual services for `status`: slow to start or stop, not monitored, or degraded.
 
 use super::work::{Report, Source};
 use crate::protocol::{Detail, Service, ServiceState};
 use systole_core::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
 
+/// A service state that `status` should mention.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     Starting,
     Stopping,
-    /// Its `status` does not say whether it runs.
+    /// The service's `status` action does not say whether it runs.
     NotWatched,
-    /// It runs, and says so itself.
+    /// The service runs, but reports that it is degraded.
     Degraded(String),
-    /// Going up or down, in this word of systemd, and not by an order of ours.
+    /// The service is starting or stopping without our request. Contains systemd's name for the state.
     OnItsWay(String),
 }
 
-/// A member of a group by its place in the line.
+/// A resource, as its group and its position in the haresources line.
 type Place = (GroupId, usize);
 
-/// All of them.
+/// Publishes the states of all services.
 #[derive(Debug)]
 pub struct Services {
     reports: UnboundedSender<Report>,
 }
 
 impl Services {
+    /// Creates a reporter that sends to the main loop.
     pub fn new(reports: UnboundedSender<Report>) -> Services {
         Services { reports }
     }
 
-    /// Until the value is dropped.
+    /// Reports a temporary state until the returned guard is dropped.
     pub fn under_way(&self, place: Place, service: &str, what: What) -> UnderWay<'_> {
-        // A cancelled question may be dropped after a stop has begun, and must not take that off the list.
+        // Use separate sources: a cancelled health check may be dropped after a stop has begun, and must not clear that
+        // state.
         let source = if matches!(what, What::Degraded(_)) { Source::Question } else { Source::Job };
         self.write(source, place, service, Some(what));
         UnderWay { services: self, place, source }
     }
 
-    /// How it is from now on; nothing special: `None`.
+    /// Sets the lasting state of a service. `None` means normal.
     pub fn is(&self, place: Place, service: &str, what: Option<What>) {
         self.write(Source::Service, place, service, what);
     }
@@ -54,14 +56,14 @@ impl Services {
             What::OnItsWay(state) if state == "deactivating" => ServiceState::Stopping { for_ms: 0, unasked: true },
             What::OnItsWay(_) => ServiceState::Starting { for_ms: 0, unasked: true },
         });
-        // Its arguments are not for every reader.
+        // Drop the arguments: they may be secret.
         let service = word.split("::").next().unwrap_or_default().to_owned();
         let detail = state.map(|state| Detail::Service(Service { group: place.0, service, state }));
         let _ = self.reports.send(Report::Listed(source(place), detail.into_iter().collect()));
     }
 }
 
-/// Something that is being done.
+/// Clears a temporary state when dropped.
 #[derive(Debug)]
 pub struct UnderWay<'a> {
     services: &'a Services,

@@ -1,9 +1,7 @@
-//! The shutdown of this machine, which logind announces before it begins: the groups go to the other node while their
-//! services still run, as with `systole standby`.
-//! Not here: what systemd does afterwards to whatever is left (agent/systemd/stop.rs).
+//! Switches the groups over to the peer, like `systole standby`, when logind announces a system shutdown.
 //!
-//! No order between units does the same. Were our unit ordered after the services it runs, then each script that calls
-//! `systemctl stop` would wait for our own end, and we for the script (decisions/0026).
+//! Unit ordering cannot achieve this. If our unit were ordered after its services, a script that calls `systemctl stop`
+//! would wait for the daemon while the daemon waits for the script (decisions/0026).
 
 use super::asks::Request;
 use rustix::io::FdFlags;
@@ -16,7 +14,7 @@ use zbus::export::futures_core::Stream;
 use zbus::proxy::{CacheProperties, MethodFlags};
 use zbus::{Connection, OwnedFd, Proxy};
 
-/// Bus and logind may start after us, and be restarted.
+/// The reconnect interval. D-Bus and logind may start later than the daemon, or be restarted.
 const AGAIN: Duration = Duration::from_secs(10);
 
 /// Hands over whenever a shutdown is announced. Where there is no logind, systemd stops us and the services at once.
@@ -60,10 +58,10 @@ async fn listen(requests: &mpsc::Sender<Request>) -> zbus::Result<()> {
     }
 }
 
-/// While it is open, logind waits with a shutdown, for `InhibitDelayMaxSec` at most.
+/// Takes an inhibitor lock, which delays a shutdown by at most `InhibitDelayMaxSec` while it is open.
 async fn delay(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
     let words = ("shutdown", "Systole", "Moving services to the peer node", "delay");
-    // Not started for this: where it does not run, it announces nothing.
+    // Do not auto-start logind: if it is not running, it announces no shutdown anyway.
     let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &words).await?;
     if let Some(delay) = &delay {
         // A service that inherits it would hold up the next shutdown.

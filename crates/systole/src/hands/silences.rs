@@ -1,5 +1,4 @@
-//! Keeps by days how long each peer's silences were (`silences` in the state directory), and says what came of a week.
-//! The disk is somebody else's thread: nobody waits for it. Not here: measuring (core), what follows from it (core).
+//! Persists the daily heartbeat gap statistics of each peer in the background, and gives the core their weekly summary.
 
 use super::keeping::Keeping;
 use super::work::Report;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use systole_core::{Input, NodeName, Observed};
 use tokio::sync::mpsc::UnboundedSender;
 
-/// What is known, and the way to the disk.
+/// The statistics and their state file.
 #[derive(Debug)]
 pub struct Silences {
     book: Book,
@@ -21,7 +20,7 @@ pub struct Silences {
 }
 
 impl Silences {
-    /// Reads what is there; a file that is damaged or missing is one from which nothing is known.
+    /// Loads the statistics. A damaged or missing file counts as empty.
     pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Silences {
         let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
         let nodes: Vec<NodeName> =
@@ -39,7 +38,7 @@ impl Silences {
         Silences { book, nodes, keepalive, keeping: Keeping::start(store, FILE, lost, notes) }
     }
 
-    /// What heart should know at its start, of every peer of which anything is known.
+    /// Returns the weekly summary of each known peer, to initialise the core.
     pub fn all(&self) -> Vec<Input> {
         let today = today();
         let of =
@@ -47,7 +46,7 @@ impl Silences {
         self.nodes.iter().filter(|node| self.book.contains_key(*node)).map(of).collect()
     }
 
-    /// Adds what heart has observed, and gives the week with it.
+    /// Adds an observation and returns the updated weekly summary.
     pub fn add(&mut self, node: NodeName, observed: Observed) -> Option<Input> {
         if !self.nodes.contains(&node) {
             return None;
@@ -60,7 +59,7 @@ impl Silences {
         Some(Input::Gaps { node, observed })
     }
 
-    /// Waits until it is written, at most `within`.
+    /// Waits up to `within` for pending writes.
     pub fn close(&mut self, within: Duration) {
         self.keeping.close(within);
     }

@@ -1,5 +1,5 @@
-//! Split brains that have ended. The data of the two nodes may differ afterwards, so each stays a finding on both, across
-//! restarts, until `systole cleanup`. Not here: ending one (core, group/placement.rs), its notification (notices).
+//! Tracks past split brains. The nodes' data may differ afterwards, so each stays a finding on both nodes, across
+//! restarts, until `systole cleanup`.
 
 use super::asides::{Aside, Others};
 use super::found::Picture;
@@ -30,6 +30,7 @@ struct Incident {
     at_ms: u64,
 }
 
+/// The split brains that no operator has acknowledged yet.
 #[derive(Debug)]
 pub struct SplitBrains {
     me: NodeName,
@@ -47,6 +48,7 @@ pub struct SplitBrains {
 }
 
 impl SplitBrains {
+    /// Loads the stored incidents and publishes their finding.
     pub fn open(
         begin: &Begin,
         peers: Others,
@@ -124,7 +126,7 @@ impl SplitBrains {
         self.publish();
     }
 
-    /// The finding goes straight into the picture, because the event has been logged and notified already.
+    /// Updates the finding directly, because the event has already been logged and notified.
     fn publish(&self) {
         self.picture.send_modify(|picture| match self.finding() {
             Some(finding) => _ = picture.add(finding),

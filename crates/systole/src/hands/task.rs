@@ -1,4 +1,4 @@
-//! A task that ends with its owner, a value that tasks share, and waiting for what has no event.
+//! Async helpers: a task that is aborted on drop, a shared mutex, and polling.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,10 +10,12 @@ use tokio::task::JoinHandle;
 pub struct Task(JoinHandle<()>);
 
 impl Task {
+    /// Spawns `work` on the current runtime.
     pub fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Task {
         Task(tokio::spawn(work))
     }
 
+    /// Returns true until the task has finished.
     pub fn is_running(&self) -> bool {
         !self.0.is_finished()
     }
@@ -42,10 +44,12 @@ pub async fn poll_until(within: Duration, pause: Duration, condition: impl Fn() 
 pub struct Locked<T>(Arc<Mutex<T>>);
 
 impl<T> Locked<T> {
+    /// Wraps a value for sharing.
     pub fn new(value: T) -> Locked<T> {
         Locked(Arc::new(Mutex::new(value)))
     }
 
+    /// Locks the value, ignoring poisoning.
     pub fn lock(&self) -> MutexGuard<'_, T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! A whole life of hands over a real socket, with a scripted heart and a scripted executor.
+//! Tests the life cycle of the hands process over a real socket, with a scripted heart process and executor.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod dying;
@@ -21,7 +21,7 @@ use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-/// What a heart on node alpha would say first; two groups, one of each home.
+/// Returns the start-up message for node alpha, with one group per home node.
 pub fn begin(dir: &Path) -> Begin {
     let node = |name: &str| NodeName::new(name).unwrap();
     let ms = Duration::from_millis;
@@ -88,14 +88,14 @@ pub fn begin(dir: &Path) -> Begin {
     }
 }
 
-/// What was done to the executor, in order, and the gate that a look waits at.
+/// The behaviour and call log of the fake executor. The inspection waits for `gate`.
 #[derive(Debug, Default, Clone)]
 struct Script {
     done: Arc<Mutex<Vec<String>>>,
     gate: Option<Arc<Notify>>,
     /// A stop fails.
     stuck: bool,
-    /// What it was told to leave alone.
+    /// How long groups are to be kept running without a heart process.
     spares: Option<Duration>,
 }
 
@@ -206,7 +206,7 @@ impl Heart {
         serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"))
     }
 
-    /// Waits for the end; the directory, and what was done.
+    /// Waits for the exit, and returns the directory and the call log.
     async fn ended(self) -> (tempfile::TempDir, Vec<String>) {
         let Heart { hands, script, dir, .. } = self;
         tokio::time::timeout(LONG, hands).await.expect("hands ends").unwrap().unwrap();
@@ -320,7 +320,7 @@ async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
     assert!(!log(&dir).contains('\x1b'));
 }
 
-/// A Ctrl-C reaches every process of a terminal; hands must not go before heart has decided.
+/// Ctrl-C reaches every process of a terminal, but only the heart process may start the shutdown.
 #[tokio::test]
 async fn signals_to_hands_are_noted_and_nothing_else() {
     use rustix::process::{Signal, getpid, kill_process};
@@ -350,7 +350,7 @@ async fn a_younger_hands_waits_for_the_lock_and_says_so() {
 
 #[tokio::test]
 async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
-    // A file where the directory should be: fails for root as well. Hands keeps the generation it began with.
+    // A file in place of the directory makes writes fail even for root.
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("state"), "").unwrap();
     let mut heart = Heart::start_in(dir, Script::default()).await;

@@ -1,5 +1,4 @@
-//! The one moment in each second at which everybody here looks at the world, so that the processor sleeps undisturbed until
-//! the next. Not here: what is looked at.
+//! A shared one-second tick. Periodic checks align to it, so that an idle process wakes only once a second.
 
 use std::cell::OnceCell;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use tokio::time::Instant;
 const SECOND: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// All tasks of hands run on one thread.
+    /// The origin of the ticks. All tasks of the hands process run on one thread.
     static BEGIN: OnceCell<Instant> = const { OnceCell::new() };
 }
 
@@ -17,7 +16,7 @@ pub fn now() -> std::time::Instant {
     Instant::now().into_std()
 }
 
-/// Waits for the next one. Those that passed meanwhile are not made up for.
+/// Waits for the next tick. Missed ticks are skipped.
 pub async fn next() {
     let now = Instant::now();
     let begin = BEGIN.with(|begin| *begin.get_or_init(|| now));

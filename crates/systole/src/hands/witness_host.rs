@@ -1,5 +1,4 @@
 //! Finds a witness that runs on one of the two nodes, or an etcd whose quorum needs a member there. Both fail with that node.
-//! Not here: the rule (systole-config, extension/witness/hosts.rs).
 
 use super::folder::etcd::Etcd;
 use super::work::Report;
@@ -18,7 +17,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(60);
 /// The members of an etcd are checked once in a deadtime, and no more often than this.
 const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// Checks until it is dropped. It holds the addresses from which the peer was heard.
+/// Runs the check until dropped, and passes the peer's addresses to it.
 #[derive(Debug)]
 pub struct WitnessHost(watch::Sender<Vec<IpAddr>>);
 

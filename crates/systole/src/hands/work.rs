@@ -1,5 +1,4 @@
-//! What the main loop needs of the executor; a trait so that the loop can be tested by a script.
-//! Not here: how a resource is run (executor).
+//! The interface between the main loop and the executor. It is a trait so that tests can script the executor.
 
 use crate::bridge::{Errand, Level};
 use crate::protocol::decision::Stage;
@@ -7,20 +6,20 @@ use crate::protocol::{Detail, Finding, FindingKey};
 use std::time::Duration;
 use systole_core::{Condition, Event, GroupId, Input};
 
-/// What comes back from the work, at any time.
+/// A message from a background task to the main loop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Report {
-    /// The core hears it as it is.
+    /// An input that is passed to the core unchanged.
     News(Input),
-    /// Where the addresses of a group belong, as the bridge has it.
+    /// The interfaces of a group's addresses. See `ToHeart::Placed`.
     Placed {
         group: GroupId,
         interfaces: Vec<String>,
         lacks: Option<String>,
     },
-    /// This node has other addresses of its own on that interface than before.
+    /// The node's own addresses on this interface have changed.
     Readdressed(String),
-    /// A job has come so far, or a service has answered after it.
+    /// A job has reached a stage, or a service has passed its first health check.
     Reached {
         group: GroupId,
         stage: Stage,
@@ -30,40 +29,39 @@ pub enum Report {
         level: Level,
         text: String,
     },
-    /// Something for log and history that the work saw by itself.
+    /// An event for the log and the history that the hands process observed itself.
     Told(Event),
-    /// Something is amiss here until `Mended` says the same words.
+    /// A finding, which stays open until `Mended` is sent with the same key.
     Found(Finding),
     Mended(FindingKey),
-    /// All that a watcher finds now, in place of its last list. It writes its own lines to the log.
+    /// Replaces the list of findings from one monitor. The monitor does its own logging.
     Listed(Source, Vec<Detail>),
 }
 
-/// A watcher that reports lists.
+/// A monitor that reports its findings as a list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     Rivals,
     Fixed,
     Routes,
-    /// How a member of a group is, by its place in the line.
+    /// The state of a resource, identified by its group and position.
     Service((GroupId, usize)),
-    /// What is being done with it.
+    /// The running start or stop of a resource.
     Job((GroupId, usize)),
-    /// A check of it that waits for its answer.
+    /// The pending health check of a resource.
     Question((GroupId, usize)),
 }
 
 /// Runs the resources of this node.
 pub trait Work {
-    /// Begins it; a job's end and an answer of the wire are reported.
+    /// Starts executing a request. The results of jobs and ARP probes arrive as reports.
     fn carry_out(&mut self, errand: Errand);
-    /// If heart goes, nothing of these groups is stopped within `span`. An empty list means all
-    /// groups.
+    /// Keeps these groups running for `span` even if the heart process exits. An empty list means all groups.
     fn spare(&mut self, groups: &[GroupId], span: Duration);
-    /// How long something is spared yet.
+    /// Returns how much longer any group is kept running without a heart process.
     fn spares_for(&self) -> Option<Duration>;
-    /// Looks what runs, of every group. May be dropped unfinished.
+    /// Determines the current state of every group. Cancel safe.
     fn inspect_all(&mut self) -> impl Future<Output = Vec<(GroupId, Condition)>>;
-    /// Stops everything but what is spared, whatever was under way. True when nothing else runs here any more, verified.
+    /// Cancels all jobs and stops every group that is not spared. Returns true if they are verified to be stopped.
     fn release_everything(&mut self) -> impl Future<Output = bool>;
 }

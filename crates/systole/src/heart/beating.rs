@@ -1,5 +1,6 @@
-//! The loop: wait, see whether we slept, hear everybody, let the core decide, carry it out.
-//! Not here: decisions. Nothing in this file may block, fork (except for a lost hands) or grow without bound.
+//! The real-time event loop: wait, detect stalls, feed all input to the core, and execute its output.
+//!
+//! Nothing here may block, grow without bound, or fork (except to restart the hands process).
 
 mod dozing;
 mod duplicates;
@@ -41,21 +42,22 @@ use systole_sys::wait::{self, Timer};
 use systole_wire::Session;
 use waiting::Source;
 
-/// After the goodbye: this long for hands to end and serial lines to empty.
+/// The time after the goodbye for the hands process to exit and serial links to drain.
 const FAREWELL_NS: u64 = 10_000_000_000;
-/// The number of our own question to the core; hands counts from zero.
+/// The id of the heart process's own requests to the core. The hands process never uses it.
 const OWN_ASK: AskId = AskId(u64::MAX);
 
+/// The core and all state of the event loop.
 pub struct Heart {
     core: Cluster,
     observer: Observer,
-    /// When hands may be given its periods again.
+    /// The earliest time to send the groups' periods to the hands process again.
     periods_due_ns: u64,
-    /// What people call each group, by its key.
+    /// The display name of each group, by key.
     labels: BTreeMap<String, String>,
     configuration: Configuration,
     session: Session,
-    /// Other keys, while they are read.
+    /// A key reload in progress.
     new_keys: Option<Background<OfNode, anyhow::Error>>,
     media: Media,
     /// Whether frames wake this process.
@@ -66,49 +68,51 @@ pub struct Heart {
     signals: Signals,
     watch: Watch,
     links: Links,
-    /// Rings when something that may wait is done.
+    /// Signals that background work has finished.
     bell: Bell,
     timer: Timer,
     load: Load,
     rejects: Rejects,
     recorder: Recorder,
     notifier: Option<Notifier>,
-    /// How often the service manager is given a sign of life, and when the next one is due.
+    /// The interval of systemd watchdog pings, and when the next one is due.
     signs: Option<(u64, u64)>,
     /// Restarts the machine when the loop hangs.
     device: Option<Watchdog>,
     ready: bool,
-    /// Media that failed or moved again while something was sent; the core hears of it in this turn.
+    /// Link changes noticed while sending. The core gets them later in the same iteration.
     changes: Vec<Change>,
-    /// Moment of the input that is being carried out.
+    /// The timestamp of the input being processed.
     moment_ns: u64,
-    /// Moment for which the core wants to be woken.
+    /// When the core next needs a tick.
     wake_ns: u64,
-    /// Moment for which the timer is set; 0 when it has fired.
+    /// The time for which the timer is armed, or 0 after it has fired.
     armed_ns: u64,
-    /// From here on being late is a stall.
+    /// A wake-up that is later than this counts as a stall.
     stall_ns: u64,
-    /// The right to the service addresses, which the beats renew.
+    /// The renewal state of the service addresses.
     keeping: keeping::Keeping,
-    /// What hands says when we die without a word.
+    /// The goodbye that the hands process sends if this process crashes.
     last_words: last_words::LastWords,
-    /// Whether hands answers.
+    /// Detects a hung hands process.
     hang: hang::Hang,
-    /// What the hands of two nodes say to each other.
+    /// Rate-limits messages between the hands processes of the nodes.
     relay: relaying::Relay,
     duplicates: duplicates::Duplicates,
-    /// Interfaces on which hands looks for machines outside the cluster.
+    /// The interfaces on which the hands process probes neighbours.
     looks_on: Vec<String>,
     /// The identity of this node in its messages.
     uuid: Uuid,
-    /// Set once everything is released and said.
+    /// The deadline for exiting, set once the goodbye has been sent.
     farewell_ns: Option<u64>,
     _lock: std::fs::File,
 }
 
 impl Heart {
+    /// Creates the core and the descriptors of the loop.
+    ///
     /// # Errors
-    /// A sentence: what the kernel refused.
+    /// Fails if the kernel refuses an eventfd, a netlink socket or a timer.
     pub fn new(
         configuration: Configuration,
         session: Session,
@@ -167,7 +171,7 @@ impl Heart {
         })
     }
 
-    /// Beats until the end. Exit status 0: everything released.
+    /// Runs the loop until shutdown.
     pub fn beat(&mut self) -> ExitCode {
         self.list_links();
         self.device = Watchdog::open(&self.configuration, &mut self.hands);
@@ -188,7 +192,7 @@ impl Heart {
             let ready = match self.wait(now_ns) {
                 Ok(ready) => ready,
                 Err(e) => {
-                    // Without waiting there is no beating; hands releases everything when we are gone.
+                    // The loop cannot continue. The hands process stops all resources when this process exits.
                     eprintln!("systoled: cannot wait for events: {e}");
                     return ExitCode::FAILURE;
                 }
@@ -197,14 +201,14 @@ impl Heart {
         }
     }
 
-    /// When hands is to be started again; after the goodbye no more.
+    /// Returns when to restart the hands process. It is never restarted after the goodbye.
     fn hands_due_ns(&self) -> Option<u64> {
-        self.hands.start_again_at_ns().filter(|_| self.farewell_ns.is_none())
+        if self.farewell_ns.is_none() { self.hands.start_again_at_ns() } else { None }
     }
 
     fn turn(&mut self, ready: &[Source]) {
         let now_ns = wait::monotonic_ns();
-        // First of all: after a machine has stood still the manager may be about to take this process for one that hangs.
+        // Ping the watchdog first: after a pause of the host, systemd may be about to kill this process as hung.
         self.give_sign(now_ns);
         let slept = self.has_slept(now_ns);
         if self.keeping.lapsed(now_ns) && self.core.entitled().next().is_some() {
@@ -212,11 +216,11 @@ impl Heart {
         }
         for source in ready {
             match source {
-                // Setting it anew takes the firing away.
+                // Re-arming the timer clears its readiness, so it need not be read.
                 Source::Timer => self.armed_ns = 0,
                 Source::Signals => self.hear_signals(),
                 Source::Kernel => self.hear_kernel(),
-                // Media that were opened are taken before the next wait.
+                // Newly opened links are collected before the next wait.
                 Source::Background => {
                     self.hear_list();
                     self.hear_keys();
@@ -238,14 +242,14 @@ impl Heart {
             self.feed(Input::Unreachable { link });
         }
         self.hear_powers();
-        // Whatever was heard has been decided on; without it, or after a sleep, time alone may want something.
+        // Every input also advances the core's clock, so a tick is needed only after a stall or when a timer is due.
         if slept || wait::monotonic_ns() >= self.wake_ns {
             self.feed(Input::Tick);
         }
         self.keep_addresses();
         self.leave_last_words();
         self.look_after_hands(now_ns);
-        // The lines of the recording wait until here, so that they cost one write a turn.
+        // Recording entries are buffered until here, so that they cost one write per iteration.
         self.hands.write();
         if let Some(device) = &mut self.device {
             device.turned(now_ns);
@@ -257,13 +261,13 @@ impl Heart {
             && now_ns >= *due_ns
         {
             *due_ns = now_ns.saturating_add(*every_ns);
-            // A full queue of the manager is its own sign of life problem, not ours.
+            // Nothing can be done here if systemd's queue is full.
             let _ = notifier.say(&[Notice::Watchdog]);
         }
     }
 
-    /// Did this process not run, be it in the middle of a turn? First the core hears of that, then what arrived meanwhile, then that
-    /// time has passed: so sleep is never taken for silence.
+    /// Detects and reports a stall of this process, even within an iteration. The core gets the stall, then the queued
+    /// input, then a tick, so that it never mistakes a local stall for a silent peer.
     fn has_slept(&mut self, now_ns: u64) -> bool {
         let late_ns = now_ns.saturating_sub(self.wake_ns);
         let slept = late_ns > self.stall_ns;
@@ -274,21 +278,21 @@ impl Heart {
         slept
     }
 
-    /// One input, then everything the core wants because of it.
+    /// Feeds one input to the core and executes all resulting output.
     fn feed(&mut self, input: Input) {
         self.feed_at(u64::MAX, input);
     }
 
-    /// The same for an input that has waited since that moment.
+    /// Feeds an input that arrived at `at_ns`, and executes all resulting output.
     fn feed_at(&mut self, at_ns: u64, input: Input) {
         let told = matches!(input, Input::Stalled { .. });
         if !told && self.has_slept(wait::monotonic_ns()) && input == Input::Tick {
-            // What waited is heard first: the next turn begins at once.
+            // Skip the tick so that queued input comes first. The next iteration starts immediately.
             return;
         }
         let now = Moment(at_ns.min(wait::monotonic_ns()).max(self.moment_ns));
         self.moment_ns = now.0;
-        // After the last word nothing is decided any more, and hands writes no more either.
+        // Stop recording after the goodbye: nothing more is decided, and the hands process writes no more.
         let recorder = if self.farewell_ns.is_none() { Some(&mut self.recorder) } else { None };
         let mut turn = recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
         let ended_before = self.farewell_ns.is_some();
@@ -311,7 +315,7 @@ impl Heart {
         self.keep_periods();
         self.report_safeguards();
         if self.farewell_ns.is_some() && !ended_before {
-            // Last, behind the turn that brought it.
+            // `End` must follow the recording entry of this input.
             self.hands.say(&ToHands::End);
         }
         self.hands.send();
@@ -333,7 +337,7 @@ impl Heart {
             Output::RememberGaps { node, observed } => self.hands.say(&ToHands::RememberGaps { node, observed }),
             Output::RememberPause { pause } => {
                 self.hands.say(&ToHands::RememberPause { pause });
-                // The addresses stay for another time now.
+                // Maintenance changes the lifetime of the addresses.
                 self.keeping.renew();
             }
             Output::RememberRule { agreed } => self.hands.say(&ToHands::RememberRule(agreed)),
@@ -357,7 +361,7 @@ impl Heart {
             hang::Verdict::Ask => self.hands.say(&ToHands::Hello),
             hang::Verdict::Hangs { for_ns } => {
                 self.hands.hangs(for_ns);
-                // One that waits for a dead disk does not die of it.
+                // Do not wait for its exit: a process blocked on a dead disk survives SIGKILL.
                 self.hands_gone();
             }
         }
@@ -369,7 +373,7 @@ impl Heart {
         }
     }
 
-    /// After the goodbye: hands has ended and the last bytes have left, or it took too long.
+    /// Returns true after the goodbye, once the hands process has exited and the links have drained, or on timeout.
     fn is_over(&mut self, now_ns: u64) -> bool {
         let Some(limit_ns) = self.farewell_ns else { return false };
         self.wake_ns = now_ns + 10_000_000;

@@ -1,5 +1,4 @@
-//! The child that does the work: started, spoken to, listened to, started again.
-//! Not here: the work (crate::hands). Nothing here ever waits for the child.
+//! Starts and restarts the hands process and exchanges messages with it, without ever blocking.
 
 use crate::bridge::{self, Begin, LINE_MAX, Level, ToHands, ToHeart, take_lines};
 use crate::protocol::Finding;
@@ -12,37 +11,39 @@ use std::process::{Child, Command, Stdio};
 use systole_core::Generation;
 use systole_core::record::Entry;
 
-/// More than this unread by hands means that it hangs; it is killed and started again.
+/// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;
-/// After an early death, so that a broken hands does not spin.
+/// The restart delay after an early exit, which prevents a tight crash loop.
 const PAUSE_NS: u64 = 1_000_000_000;
-/// How often to look whether a killed child is gone.
+/// The polling interval while waiting for a killed child to exit.
 const REAP_NS: u64 = 10_000_000;
 
+/// The child process and the buffers of the bridge.
 pub struct Hands {
     begin: Begin,
     child: Option<Child>,
     socket: Option<UnixStream>,
     outgoing: Vec<u8>,
-    /// Something waits in it that is more than a recording.
+    /// True if `outgoing` contains more than recording entries.
     presses: bool,
     incoming: Vec<u8>,
     started_at_ns: u64,
-    /// Counts the children.
+    /// The serial number of the current child.
     life: u64,
     start_again_at_ns: Option<u64>,
-    /// What the next child shall log. Not printed here: a stopped terminal would stop heart.
+    /// A message for the next child to log. Printing it here could block on a stopped terminal.
     note: Option<String>,
 }
 
-/// What listening brought.
+/// The result of reading from the child.
 pub enum Heard {
     Lines(Vec<ToHeart>),
-    /// The child is gone, or said something senseless.
+    /// The child has exited or sent a malformed message.
     Gone,
 }
 
 impl Hands {
+    /// Creates the handle without starting the child.
     pub fn new(begin: Begin) -> Hands {
         Hands {
             begin,
@@ -58,10 +59,10 @@ impl Hands {
         }
     }
 
-    /// Starts the child. A failure is tried again after a pause: heart goes on beating without hands.
+    /// Starts the child. After a failure, heartbeats continue and the start is retried.
     pub fn start(&mut self, now_ns: u64) {
         if !self.reap() {
-            // Killed, but still there: as long as it lives it may hold the lock and run jobs.
+            // The killed child has not exited yet, so it may still hold the lock and run jobs.
             self.start_again_at_ns = Some(now_ns + REAP_NS);
             return;
         }
@@ -86,13 +87,13 @@ impl Hands {
     fn try_start(&mut self) -> std::io::Result<()> {
         let (ours, theirs) = systole_sys::spawn::bridge_pair()?;
         ours.set_nonblocking(true)?;
-        // The same executable even if the file was replaced meanwhile: both ends must speak the same bridge.
-        // Its own process group, so that a Ctrl-C in the terminal reaches heart alone, which ends in good order.
+        // Use the same executable even if the file was replaced, so that both ends speak the same protocol. A separate
+        // process group keeps Ctrl-C from the child, so that the shutdown is orderly.
         let child = Command::new("/proc/self/exe")
             .arg0("systole")
             .arg("hands")
             .stdin(Stdio::from(theirs))
-            // Heart alone talks to the service manager; services must not be able to speak in its name.
+            // Only the heart process may notify systemd. Services must not inherit that ability.
             .env_remove("NOTIFY_SOCKET")
             .env_remove("WATCHDOG_USEC")
             .env_remove("WATCHDOG_PID")
@@ -103,42 +104,45 @@ impl Hands {
         Ok(())
     }
 
-    /// Where it keeps what must survive a restart.
+    /// Returns the state directory.
     pub fn state_dir(&self) -> &Path {
         &self.begin.state_dir
     }
 
-    /// It was told to write a recording.
+    /// Returns true if recording is enabled.
     pub fn is_recording(&self) -> bool {
         self.begin.record.is_some()
     }
 
+    /// Returns the socket to poll, if a child is connected.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.socket.as_ref().map(|s| s.as_fd())
     }
 
-    /// Something waits to be written.
+    /// Returns true if output is queued.
     pub fn wants_to_write(&self) -> bool {
         !self.outgoing.is_empty()
     }
 
+    /// Returns when to start the next child, if one is needed.
     pub fn start_again_at_ns(&self) -> Option<u64> {
         self.start_again_at_ns
     }
 
+    /// Queues a log line.
     pub fn log(&mut self, level: Level, text: String) {
         self.say(&ToHands::Log { level, text });
     }
 
-    /// Something is amiss on this node for as long as this heart lives; every hands shows it.
+    /// Reports a finding, which also survives restarts of the hands process.
     pub fn found(&mut self, finding: Finding) {
         self.say(&ToHands::Found(finding));
     }
 
-    /// Queues one line, which leaves with the next [`Hands::send`]: what one input brings is one write, so that hands sees
-    /// all of it at once. Without a child it is lost: the next child is told the present, not the past.
+    /// Queues a message for the next [`Hands::send`], so that all output for one input arrives together. Without a
+    /// child the message is dropped; the next child gets the current state instead.
     pub fn say(&mut self, line: &ToHands) {
-        // A hands that comes later must know it too.
+        // Keep the start-up message current for the next child.
         match line {
             ToHands::Remember { generation } => self.begin.life.1 = Generation(*generation),
             ToHands::Keys { read: Ok(protection) } => self.begin.configuration.protection.clone_from(protection),
@@ -159,29 +163,30 @@ impl Hands {
         }
     }
 
-    /// Which child it is; the first is 1.
+    /// Returns the serial number of the latest child, starting at 1.
     pub fn life(&self) -> u64 {
         self.life
     }
 
-    /// The child that runs, counted as by `life`.
+    /// Returns the serial number of the child, if one is connected.
     pub fn child(&self) -> Option<u64> {
         self.socket.as_ref().map(|_| self.life)
     }
 
-    /// Hands has not answered for `for_ns`; a new one may.
+    /// Kills a child that has not responded for `for_ns`.
     pub fn hangs(&mut self, for_ns: u64) {
         let seconds = for_ns / 1_000_000_000;
         self.note = Some(format!("The process that runs the resources did not answer for {seconds} s and was killed."));
         self.kill();
     }
 
-    /// Bytes that wait for hands; nothing without a child.
+    /// Returns the number of queued bytes, or `None` without a child.
     pub fn unread(&self) -> Option<usize> {
         self.socket.as_ref().map(|_| self.outgoing.len())
     }
 
-    /// Queues a line of the recording; it leaves with the next word to hands or at the end of the turn. Gives its length.
+    /// Queues a recording entry and returns its length. It is sent with the next message or at the end of the
+    /// iteration.
     ///
     /// # Errors
     /// The line is too long; nothing was queued.
@@ -191,14 +196,14 @@ impl Hands {
         Ok(line.len())
     }
 
-    /// Writes what was said; lines of the recording alone can wait for the end of the turn.
+    /// Flushes the queue, unless it contains only recording entries.
     pub fn send(&mut self) {
         if self.presses {
             self.write();
         }
     }
 
-    /// Writes what the socket takes; kills a child that does not read.
+    /// Writes as much as the socket accepts. Kills a child that has stopped reading.
     pub fn write(&mut self) {
         self.presses = false;
         let Some(socket) = &mut self.socket else { return };
@@ -207,7 +212,7 @@ impl Hands {
                 Ok(n) => drop(self.outgoing.drain(..n)),
                 Err(e) if e.kind() == ErrorKind::WouldBlock => break,
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                // The end of the child is noticed by reading.
+                // The reading side detects the child's exit.
                 Err(_) => self.outgoing.clear(),
             }
         }
@@ -217,7 +222,7 @@ impl Hands {
         }
     }
 
-    /// Reads what is there.
+    /// Reads all available messages.
     pub fn listen(&mut self) -> Heard {
         let Some(socket) = &mut self.socket else { return Heard::Lines(Vec::new()) };
         let mut chunk = [0_u8; 16 * 1024];
@@ -236,7 +241,7 @@ impl Hands {
         take_lines(&mut self.incoming).map_or(Heard::Gone, Heard::Lines)
     }
 
-    /// The child is gone or of no use: remember when to start the next one.
+    /// Disposes of a dead or broken child and schedules the restart.
     pub fn gone(&mut self, now_ns: u64) {
         self.kill();
         self.socket = None;
@@ -244,7 +249,7 @@ impl Hands {
         self.start_again_at_ns = Some(if early { now_ns + PAUSE_NS } else { now_ns });
     }
 
-    /// The child outlives heart.
+    /// Detaches the child, so that it can outlive this process.
     pub fn stays(&mut self) {
         self.child = None;
     }
@@ -257,7 +262,7 @@ impl Hands {
         self.reap();
     }
 
-    /// Takes the end of the child away, so that it is no zombie. True when there is no child any more.
+    /// Reaps the child if it has exited. Returns true if no child remains.
     pub fn reap(&mut self) -> bool {
         if let Some(child) = &mut self.child
             && matches!(child.try_wait(), Ok(Some(_)) | Err(_))

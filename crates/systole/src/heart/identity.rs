@@ -1,4 +1,4 @@
-//! The identity of this node in this life, from the state directory (crate::state), the wall clock and chance. Read and written before heart becomes real-time.
+//! Establishes the identity of this incarnation. Its disk access happens before the process becomes real-time.
 
 use crate::machine::random;
 use crate::state::{self, Directory, Store, Writer};
@@ -7,12 +7,12 @@ use std::path::Path;
 use systole_core::{Identity, Uuid};
 use systole_sys::wait;
 
-/// Loads or makes the identity, one generation further, with what is known of the peers. The strings are warnings: what
-/// could not be read or kept on disk.
+/// Loads or creates the identity, increments the generation, and loads the peers' state. Also returns warnings about
+/// files that could not be read or written.
 ///
 /// # Errors
-/// Only when there is no randomness for a new identity; damaged files are replaced, because a node that does not
-/// start because a number is missing helps nobody.
+/// Fails only if there is no randomness for a new UUID. Damaged files are replaced, because they must not keep a node
+/// from starting.
 pub fn load(dir: &Path) -> io::Result<(Identity, Vec<String>)> {
     load_at(dir, wait::wall_ms() / 1000)
 }
@@ -20,7 +20,7 @@ pub fn load(dir: &Path) -> io::Result<(Identity, Vec<String>)> {
 fn load_at(dir: &Path, now_s: u64) -> io::Result<(Identity, Vec<String>)> {
     let store = Store::new(Directory::new(dir), Writer::Heart);
     let (identity, warnings) = state::load(&store, dir, now_s, fresh_uuid)?;
-    // A node that cannot draw starts all the same; recordings may then fit to its life.
+    // Start even without randomness, at the cost of weaker replay protection.
     let chance = random().map_or(0, u32::from_ne_bytes);
     Ok((Identity { chance, ..identity }, warnings))
 }

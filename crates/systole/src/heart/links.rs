@@ -1,35 +1,35 @@
-//! The names and carriers of this machine's interfaces, from the kernel's events.
-//! Not here: hearing the events, what follows from them.
+//! Tracks the names and carrier states of the network interfaces from kernel events.
 
 use crate::media::background::{Background, Bell};
 use std::collections::BTreeMap;
 use std::io;
 use systole_sys::netlink::{Interface, Netlink};
 
-/// What an event changed, in the order in which it is to be told.
+/// A change to an interface.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Change {
     /// No interface has that name any more.
     Gone(String),
-    /// One has it that did not have it before.
+    /// An interface with this name has appeared.
     Come(String),
     Carrier(String, bool),
 }
 
+/// The known network interfaces.
 #[derive(Debug, Default)]
 pub struct Links {
-    /// Name and carrier by the kernel's number, which stays when the name changes.
+    /// The name and carrier state by interface index, which survives a rename.
     known: BTreeMap<u32, (String, bool)>,
     listing: Option<Background<Vec<Interface>, io::Error>>,
-    /// An event came while they were listed: the list may be older than that.
+    /// True if an event arrived during the listing, which may therefore be out of date.
     overtaken: bool,
 }
 
 impl Links {
-    /// Has all of them listed: at the start, and when events were lost.
+    /// Starts listing all interfaces in the background.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    /// Fails if the thread cannot be started.
     pub fn list(&mut self, bell: &Bell) -> io::Result<()> {
         let list = || Netlink::open().and_then(|mut netlink| netlink.interfaces());
         self.overtaken = false;
@@ -37,10 +37,10 @@ impl Links {
         Ok(())
     }
 
-    /// What the list changed, once it is there.
+    /// Applies the listing if it has finished, and returns the changes.
     ///
     /// # Errors
-    /// The kernel refuses it.
+    /// Fails if the netlink request failed or cannot be repeated.
     pub fn listed(&mut self, bell: &Bell) -> io::Result<Vec<Change>> {
         let Some(listed) = self.listing.as_ref().and_then(Background::take) else { return Ok(Vec::new()) };
         self.listing = None;
@@ -57,6 +57,7 @@ impl Links {
         Ok(changes)
     }
 
+    /// Applies an event for a new or changed interface.
     pub fn changed(&mut self, index: u32, name: String, carrier: bool) -> Vec<Change> {
         self.overtaken = true;
         let before = self.known.insert(index, (name.clone(), carrier)).map(|(name, _)| name);
@@ -69,12 +70,13 @@ impl Links {
         changes
     }
 
+    /// Applies an event for a removed interface.
     pub fn gone(&mut self, index: u32) -> Option<Change> {
         self.overtaken = true;
         self.known.remove(&index).map(|(name, _)| Change::Gone(name))
     }
 
-    /// One that is not known yet is believed to have one.
+    /// Returns the carrier state. An unknown interface is assumed to have a carrier.
     pub fn has_carrier(&self, name: &str) -> bool {
         self.known.values().find(|(known, _)| known == name).is_none_or(|(_, carrier)| *carrier)
     }

@@ -2,10 +2,10 @@
 
 use std::fs::File;
 
-/// The kernel computes it anew every five seconds.
+/// How long the value is cached. The kernel updates it only every five seconds.
 const FRESH_NS: u64 = 1_000_000_000;
 
-/// /proc/loadavg, kept open, and what it said last.
+/// The open /proc/loadavg and its cached content.
 pub struct Load {
     file: Option<File>,
     line: String,
@@ -13,11 +13,12 @@ pub struct Load {
 }
 
 impl Load {
+    /// Opens /proc/loadavg. A failure is ignored.
     pub fn open() -> Load {
         Load { file: File::open("/proc/loadavg").ok(), line: String::new(), read_ns: 0 }
     }
 
-    /// The line without its end, or `n/a` as Heartbeat says it.
+    /// Returns the content without its newline, or `n/a` like Heartbeat.
     pub fn line(&mut self, now_ns: u64) -> String {
         if self.line.is_empty() || now_ns.saturating_sub(self.read_ns) >= FRESH_NS {
             (self.line, self.read_ns) = (self.read(), now_ns);

@@ -1,5 +1,7 @@
-//! heart: the process that beats. It starts here, and everything that may be slow happens before it becomes real-time.
-//! Not here, and in no module below: resources, names of services, mail, logs; those are hands'.
+//! The heart process: sends and receives heartbeats and runs the core, at real-time priority.
+//!
+//! This file does all slow start-up work before the priority is raised. Resources, mail and logs belong to the hands
+//! process.
 
 mod beating;
 mod hands;
@@ -24,21 +26,21 @@ use systole_sys::realtime::{self, RealtimeError};
 use systole_sys::signals::{Signal, Signals};
 use systole_wire::{Keys, Session};
 
-/// Everything heart needs, read and checked.
+/// The validated settings of the heart process.
 pub struct Start {
     pub configuration: Configuration,
     pub keys: Keys,
     pub paths: Paths,
     pub log: LogTarget,
-    /// Directory for a recording of everything that the core hears and decides.
+    /// The directory for recording all inputs and outputs of the core.
     pub record: Option<std::path::PathBuf>,
     /// The files that the configuration was read from.
     pub accepted: Sources,
-    /// Why those are not the files of its directory, and what to do.
+    /// Set if the last valid configuration is used as a fallback: the reason and the fix.
     pub instead: Option<String>,
 }
 
-/// Runs the node until it is told to end. Returns 0 after a clean end, 1 when it could not begin.
+/// Runs the node until shutdown. Returns 0 after a clean exit, and 1 if it cannot start.
 pub fn run(start: Start) -> ExitCode {
     match begin(start) {
         Ok(mut heart) => heart.beat(),
@@ -96,17 +98,17 @@ fn begin(start: Start) -> anyhow::Result<beating::Heart> {
                 continue;
             }
         };
-        // Beats may be late on a busy machine, which says nothing of this moment.
+        // Only a remark: heartbeats may be late under load, but nothing has failed yet.
         hands.found(Finding { remark: true, ..Finding::new(about, text) });
     }
     let core = &start.configuration.core;
-    let voices: Vec<_> =
+    let voters: Vec<_> =
         core.nodes.iter().cloned().chain(Place::of(&start.configuration).map(|place| place.name)).collect();
-    let session = Session::new(start.keys, &core.me, &voices, life);
+    let session = Session::new(start.keys, &core.me, &voters, life);
     beating::Heart::new(start.configuration, session, identity, hands, signals, lock)
 }
 
-/// What cannot be had is one clear line each; the node beats without it, only less punctually.
+/// Applies the real-time settings and returns the failures. The node also runs without them, with less precise timing.
 fn become_realtime(configuration: &Configuration) -> Vec<RealtimeError> {
     let mut steps: Vec<Result<(), RealtimeError>> = vec![realtime::undumpable(), realtime::oom_score_adj(-900)];
     if configuration.realtime.enabled {

@@ -1,5 +1,4 @@
-//! Pings of hosts outside the cluster (`ping`, `ping_group`): sent with each beat, one socket.
-//! Not here: when a silent host is dead, and what follows (the core). Sending may fail: silence is the message.
+//! Pings the hosts in `ping` and `ping_group` with each heartbeat, from one socket. The core decides when one is dead.
 
 use crate::media::resolve::{Fallback, Resolving};
 use crate::seldom::Once;
@@ -11,18 +10,19 @@ use systole_core::NodeName;
 use systole_sys::icmp::Echo;
 use systole_wire::{FieldError, Frame, Keys, Value, encode_net};
 
-/// An answer counts when its request is one of this many newest; older ones are late beyond use, or played back.
+/// Only replies to this many recent rounds count. Older ones are too late or replayed.
 const ROUNDS: usize = 8;
-/// Answers taken in one go.
+/// The most replies read at once.
 const BURST: usize = 128;
-/// A host that has been silent for this long may have another address now; and a name unknown may be known.
+/// A host name is resolved again after this long without a reply, because its address may have changed.
 const LOOK_AGAIN_NS: u64 = 60_000_000_000;
-/// The same where none is known yet, as at a boot.
+/// The retry interval for a name that has never resolved, as during boot.
 const LOOK_SOON_NS: u64 = 2_000_000_000;
 
+/// The ICMP socket, the ping nodes and the recent requests.
 pub struct Pings {
     echo: Option<Echo>,
-    /// The refusal to open the socket was told.
+    /// Ensures that a failure to open the socket is reported once.
     refused: Once,
     targets: Vec<Target>,
     /// Number of the next request.
@@ -40,17 +40,18 @@ struct Host {
     address: Option<Ipv4Addr>,
     resolving: Resolving,
     fallback: Fallback,
-    /// From then on the name is looked up again.
+    /// When to resolve the name again.
     look_at_ns: u64,
 }
 
-/// What was sent with one beat: a frame for each target.
+/// The payloads sent with one heartbeat, one per target.
 struct Round {
     sequence: u16,
     frames: Vec<Vec<u8>>,
 }
 
 impl Pings {
+    /// Creates the state. The socket is opened by the first send.
     pub fn new(nodes: &[PingNode], fallback: &Fallback) -> Pings {
         let host = |name: &String| Host {
             name: name.clone(),
@@ -64,15 +65,15 @@ impl Pings {
         Pings { echo: None, refused: Once::default(), targets, sequence: 0, rounds: VecDeque::new() }
     }
 
-    /// To wait for; nothing when no host is pinged.
+    /// Returns the socket to poll, if it is open.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.echo.as_ref().map(AsFd::as_fd)
     }
 
-    /// Asks every host. `sent_at_s` is the wall clock in seconds.
+    /// Pings every host. `sent_at_s` is Unix time in seconds.
     ///
     /// # Errors
-    /// A sentence, once: no socket can be had. It is tried again with each beat.
+    /// Fails the first time that the socket cannot be opened. Later calls retry silently.
     pub fn send(&mut self, keys: &Keys, sent_at_s: u64, now_ns: u64) -> std::io::Result<()> {
         if self.targets.is_empty() {
             return Ok(());
@@ -83,10 +84,10 @@ impl Pings {
         self.sequence = sequence.wrapping_add(1);
         let mut frames = Vec::with_capacity(self.targets.len());
         for target in &mut self.targets {
-            // A checked name makes a good frame; an empty payload would be answered, and not count.
+            // A validated name always encodes. A reply to an empty payload would be ignored.
             let payload = frame(&target.node, sent_at_s).map(|f| encode_net(&f, keys)).unwrap_or_default();
             for address in target.hosts.iter_mut().filter_map(|host| host.address(now_ns)) {
-                // No way to it, or a full queue: that it is not reached shows by itself.
+                // A send error shows as a missing reply.
                 let _ = echo.send(address, sequence, &payload);
             }
             frames.push(payload);
@@ -106,7 +107,7 @@ impl Pings {
                 Ok(Some(reply)) => reply,
                 Ok(None) => break,
                 Err(_) => {
-                    // Opened anew with the next beat.
+                    // Reopen the socket with the next heartbeat.
                     *echo = None;
                     break;
                 }
@@ -140,7 +141,7 @@ impl Pings {
 }
 
 impl Host {
-    /// Where to send now; a look-up goes on beside.
+    /// Returns the last known address, and refreshes it in the background when due.
     fn address(&mut self, now_ns: u64) -> Option<Ipv4Addr> {
         if self.look_at_ns <= now_ns {
             let found = self.resolving.address(&self.name, false, &self.fallback);
@@ -157,9 +158,8 @@ impl Host {
     }
 }
 
-/// Finds the ping node that answered. The answer must repeat, byte for byte, a recent ping of that number, and come
-/// from a host that it was sent to. So digest, name and kind are right without being looked at, and nothing said
-/// earlier can be played back.
+/// Finds the ping node for a reply. The reply must echo a recent request exactly and come from a host that it was sent
+/// to. That rules out replays and makes parsing and authenticating it unnecessary.
 fn accept<'t>(
     rounds: &VecDeque<Round>,
     targets: &'t mut [Target],
@@ -174,7 +174,7 @@ fn accept<'t>(
     Some((&node.name, host))
 }
 
-/// The beat of a ping node, as Heartbeat writes it in its name.
+/// Builds the ping payload as Heartbeat does: a status message in the name of the ping node.
 fn frame(node: &PingNode, sent_at_s: u64) -> Result<Frame, FieldError> {
     let mut frame = Frame::new();
     let sent_at = format!("{sent_at_s:x}");

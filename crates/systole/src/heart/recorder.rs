@@ -1,5 +1,5 @@
-//! What goes into the recording, and when a new file of it begins. Costs a copy and a line of JSON a turn, only if on.
-//! Not here: files; hands writes them (hands/record.rs).
+//! Records the core's inputs and outputs, and decides when a new file begins. If enabled, it costs one copy and one
+//! JSON line per input. See hands/record.rs for the files.
 
 use super::hands::Hands;
 use crate::protocol::{Finding, FindingKind};
@@ -7,30 +7,32 @@ use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
 use systole_core::{Cluster, Identity, Input, Moment, Output, Settings};
 use systole_sys::wait;
 
-/// Bytes of one file; the next begins with a picture of everything the core knows.
+/// The size limit of one file. The next file begins with a snapshot of the core.
 const SEGMENT_MAX: usize = 16 << 20;
-/// More than this unread by hands: turns are left out and counted. Jobs and answers must get through before them.
+/// Entries are dropped and counted above this backlog on the bridge, because jobs and responses have priority.
 const UNREAD_MAX: usize = 1 << 20;
 
+/// The state of the current recording file.
 pub struct Recorder {
     on: bool,
-    /// The first head, until it is said.
+    /// The origin for the first header, until that is sent.
     start: Option<Origin>,
-    /// A new file is wanted, because turns are missing or the present one is full.
+    /// True if the next entry must begin a new file.
     afresh: bool,
     lost: u64,
     bytes: usize,
-    /// The hands that has the head.
+    /// The serial number of the hands process that received the current header.
     hands_life: u64,
 }
 
 impl Recorder {
+    /// Creates a recorder, which does nothing unless `on`.
     pub fn new(on: bool, settings: &Settings, identity: &Identity, at: Moment) -> Recorder {
         let origin = || Origin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
         Recorder { on, start: on.then(origin), afresh: true, lost: 0, bytes: 0, hands_life: 0 }
     }
 
-    /// Before the core takes an input: the turn to be filled, or nothing when it is not recorded.
+    /// Begins an entry, before the core handles the input. Returns `None` if the input is not recorded.
     pub fn begin(&mut self, core: &Cluster, hands: &mut Hands, at: Moment, input: &Input) -> Option<Turn> {
         if !self.on {
             return None;
@@ -48,12 +50,12 @@ impl Recorder {
         self.on.then(|| Turn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
     }
 
-    /// After the last output of the turn.
+    /// Sends the entry, after the core's last output.
     pub fn end(&mut self, hands: &mut Hands, turn: Turn) {
         self.say(hands, &Entry::Turn(turn));
     }
 
-    /// Hands could not write, and left out `lost` lines.
+    /// Starts a new file after the hands process has dropped `lost` lines.
     pub fn again(&mut self, lost: u64) {
         self.afresh = true;
         self.lost += lost;
@@ -66,7 +68,7 @@ impl Recorder {
         }
         let again = self.hands_life != 0 && self.hands_life != hands.life();
         let middle = || {
-            // What an earlier hands had not yet written when it ended, nobody knows; it is at least this.
+            // The count is a lower bound, because a previous hands process may have died with unwritten entries.
             Origin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
         };
         let origin = self.start.take().unwrap_or_else(middle);
@@ -88,7 +90,7 @@ impl Recorder {
     }
 }
 
-/// Keeps an output of a turn that is recorded.
+/// Adds an output to the entry, if one is being recorded.
 pub fn keep(turn: &mut Option<Turn>, output: &Output) {
     if let Some(turn) = turn {
         turn.outputs.push(output.clone());

@@ -1,4 +1,4 @@
-//! Frames that were refused: counted all, told rarely. Heartbeat's dump of every bad frame fills disks.
+//! Counts rejected frames and logs them with a rate limit, because logging each one, as Heartbeat does, fills disks.
 
 use std::collections::BTreeMap;
 use systole_core::LinkName;
@@ -7,6 +7,7 @@ use systole_wire::Reject;
 /// One line per link and reason in this time.
 const PAUSE_NS: u64 = 10_000_000_000;
 
+/// The counts of rejected frames, by link and reason.
 #[derive(Default)]
 pub struct Rejects(BTreeMap<(LinkName, &'static str), Count>);
 
@@ -18,7 +19,7 @@ struct Count {
 }
 
 impl Rejects {
-    /// Counts one; gives the line for the log when one is due.
+    /// Counts a rejected frame. Returns a log line if one is due.
     pub fn note(&mut self, link: &LinkName, reject: &Reject, now_ns: u64) -> Option<String> {
         let count = self.0.entry((link.clone(), reject.reason())).or_default();
         count.all += 1;

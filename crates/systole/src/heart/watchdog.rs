@@ -1,6 +1,5 @@
-//! The `watchdog` line of ha.cf: each turn of heart's loop lets the machine live on; where the loop hangs, it restarts.
-//! Not here: the device (systole-sys). It is written to in a thread of its own, because a driver may wait for its
-//! hardware (IPMI does, for tenths of a second), and the loop may not.
+//! Feeds the `watchdog` device from the event loop, so that the host reboots if the loop hangs. A separate thread does
+//! the writing, because drivers can block (IPMI for tenths of a second).
 
 use super::hands::Hands;
 use crate::bridge::Level;
@@ -14,26 +13,27 @@ use systole_sys::realtime;
 use systole_sys::wait::monotonic_ns;
 use systole_sys::watchdog::{Flaw, Watchdog as Device, look};
 
-/// The service manager ends a heart that hangs after 5 s and starts the next one a second later. Only where that does
-/// not help shall the machine restart, also with a shorter deadtime.
+/// The shortest timeout, whatever `deadtime` is. systemd kills a hung daemon after 5 s and restarts it a second later;
+/// the host should reboot only if that fails.
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
-/// What the end waits for a driver that hangs.
+/// How long shutdown waits for a hung driver.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// The handle to the thread that feeds the watchdog.
 #[derive(Debug)]
 pub struct Watchdog {
-    /// One word: the loop has come round.
+    /// Each message asks the thread to feed the device once.
     turns: SyncSender<()>,
-    /// Set before the end of the words, if heart ends in good order.
+    /// Set on a clean shutdown, before `turns` is closed.
     ends_well: Arc<AtomicBool>,
-    /// Says nothing, and is gone with the thread.
+    /// Carries no messages, and disconnects when the thread exits.
     thread: Receiver<()>,
     every_ns: u64,
     due_ns: u64,
 }
 
 impl Watchdog {
-    /// Opens the device that ha.cf names, if any, and says what came of it. The node goes on without.
+    /// Opens the configured device, if any, and reports the result. The node keeps running if that fails.
     pub fn open(configuration: &Configuration, hands: &mut Hands) -> Option<Watchdog> {
         let path = configuration.watchdog.as_ref()?;
         let shown = path.display();
@@ -64,7 +64,7 @@ impl Watchdog {
 
     fn start(device: Device, punctual: Realtime, now_ns: u64) -> std::io::Result<Watchdog> {
         let every_ns = u64::try_from(device.timeout().as_nanos() / 4).unwrap_or(u64::MAX);
-        // One word may wait: a driver that does not get through with them is fed less often, and heart never waits.
+        // With a capacity of one, a slow driver is fed less often and the loop never blocks.
         let (turns, turned) = sync_channel(1);
         let (lives, thread) = sync_channel(0);
         let ends_well = Arc::new(AtomicBool::new(false));
@@ -72,7 +72,7 @@ impl Watchdog {
         std::thread::Builder::new().name("watchdog".into()).stack_size(64 << 10).spawn(move || {
             let _lives: SyncSender<()> = lives;
             if punctual.enabled {
-                // Refused to heart too, which has said so.
+                // The main thread has already reported the same failure.
                 let _ = realtime::become_fifo(punctual.priority);
             }
             feed(device, &turned, &well);
@@ -80,21 +80,21 @@ impl Watchdog {
         Ok(Watchdog { turns, ends_well, thread, every_ns, due_ns: now_ns })
     }
 
-    /// The loop has come round.
+    /// Feeds the watchdog if that is due. Called in every iteration of the loop.
     pub fn turned(&mut self, now_ns: u64) {
         if now_ns >= self.due_ns {
-            // Where there is no room a driver hangs, and the word that waits says the same.
+            // If the channel is full, the driver is blocked and a request is already pending.
             let _ = self.turns.try_send(());
             self.due_ns = now_ns.saturating_add(self.every_ns);
         }
     }
 
-    /// The loop has to come round by then.
+    /// Returns when the watchdog must next be fed.
     pub fn due_ns(&self) -> u64 {
         self.due_ns
     }
 
-    /// Heart ends in good order: the machine lives on without it.
+    /// Disarms the watchdog on a clean shutdown.
     pub fn close(self) {
         self.ends_well.store(true, Ordering::Release);
         drop(self.turns);
@@ -102,7 +102,7 @@ impl Watchdog {
     }
 }
 
-/// Heartbeat's: deadtime and a little, in whole seconds.
+/// Returns the timeout as Heartbeat computes it: slightly above `deadtime`, in whole seconds.
 fn timeout(deadtime: Duration) -> Duration {
     let whole = (deadtime + Duration::from_millis(10)).as_millis().div_ceil(1000);
     Duration::from_secs(u64::try_from(whole).unwrap_or(u64::MAX)).max(TIMEOUT_MIN)
@@ -110,11 +110,11 @@ fn timeout(deadtime: Duration) -> Duration {
 
 fn feed(mut device: Device, turned: &Receiver<()>, ends_well: &AtomicBool) {
     while turned.recv().is_ok() {
-        // A write that failed is made up for by the next; if all fail, the machine restarts, as it should.
+        // The next write makes up for a failed one. If all fail, the host reboots, as it should.
         let _ = device.feed();
     }
     if ends_well.load(Ordering::Acquire) {
-        // A driver that goes on all the same was named at the start.
+        // A driver that cannot be disarmed was reported at start-up.
         let _ = device.close();
     }
 }

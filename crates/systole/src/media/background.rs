@@ -1,5 +1,5 @@
-//! What may wait (for a name service, a driver, a lock of the kernel, a module that is looked for) happens in a thread of its own,
-//! and a bell wakes the loop when it is done. Not here: what that is.
+//! Runs work that may block (DNS, drivers, kernel locks, module loading) on its own thread, and wakes the loop when it
+//! is done.
 
 use rustix::event::{EventfdFlags, eventfd};
 use std::io;
@@ -7,24 +7,25 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
-/// Small, because the memory of heart is locked; the resolver of the C library needs some tens of KiB.
+/// The stack is small because the process locks its memory. The C library's resolver needs some tens of KiB.
 const STACK: usize = 256 * 1024;
 
-/// Readable when something is done.
+/// An eventfd that becomes readable when background work finishes.
 #[derive(Debug, Clone)]
 pub struct Bell(Arc<OwnedFd>);
 
 impl Bell {
+    /// Creates a non-blocking eventfd.
     pub fn new() -> io::Result<Bell> {
         Ok(Bell(Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)))
     }
 
     fn ring(&self) {
-        // It fails only where it rings already.
+        // The write fails only if the eventfd is already readable.
         let _ = rustix::io::write(&*self.0, &1_u64.to_ne_bytes());
     }
 
-    /// To be called before looking what is done.
+    /// Resets the eventfd. Call this before collecting results.
     pub fn quiet(&self) {
         let _ = rustix::io::read(&*self.0, &mut [0; 8]);
     }
@@ -36,18 +37,20 @@ impl AsFd for Bell {
     }
 }
 
-/// Work under way. Dropped, its result is dropped too.
+/// A running piece of work. Dropping it discards the result.
 #[derive(Debug)]
 pub struct Background<T, E = super::LinkError>(Receiver<Result<T, E>>);
 
 impl<T: Send + 'static, E: From<io::Error> + Send + 'static> Background<T, E> {
+    /// Starts `work` on a new thread.
+    ///
     /// # Errors
-    /// There is no thread to be had.
+    /// Fails if the thread cannot be started.
     pub fn begin(bell: Option<&Bell>, work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<Self, E> {
         let (tell, result) = channel();
         let bell = bell.cloned();
         let work = move || {
-            // Nobody listens any more when it was given up; that is fine.
+            // The receiver may have been dropped.
             let _ = tell.send(work());
             bell.iter().for_each(Bell::ring);
         };
@@ -55,7 +58,7 @@ impl<T: Send + 'static, E: From<io::Error> + Send + 'static> Background<T, E> {
         thread.map(|_| Background(result)).map_err(|e| io::Error::other(format!("cannot start a thread: {e}")).into())
     }
 
-    /// `None` while it goes on.
+    /// Returns the result, or `None` while the work is running.
     pub fn take(&self) -> Option<Result<T, E>> {
         match self.0.try_recv() {
             Ok(result) => Some(result),

@@ -1,5 +1,4 @@
-//! Media are opened when they can be, tried before they count as open again, and opened anew when their interface has changed.
-//! Not here: what is sent and heard on them (media.rs).
+//! Opens links in the background, and reopens them after a failure or a change of their interface.
 
 use super::background::{Background, Bell};
 use super::resolve::{self, Fallback};
@@ -12,13 +11,13 @@ use systole_sys::serial::SerialLink;
 use systole_sys::udp::UdpLink;
 use systole_sys::wait;
 
-/// A medium that failed is tried again after this time.
+/// The retry interval for a failed link.
 const RETRY_NS: u64 = 2_000_000_000;
-/// Between two looks where a machine is that the files call by a name.
+/// The interval for resolving a peer's host name again.
 const LOOK_AGAIN_NS: u64 = 60_000_000_000;
 
 impl Media {
-    /// Begins to open what is closed and due, and takes what has been opened.
+    /// Starts opening the closed links that are due, and collects those that have finished.
     pub fn open_due(&mut self, now_ns: u64) -> Vec<Change> {
         (0..self.slots.len()).filter_map(|index| self.open(index, now_ns)).collect()
     }
@@ -56,8 +55,8 @@ impl Media {
                 Ok(line) => {
                     slot.line = Line::Closed;
                     let line = self.beside_others(index, line);
-                    // A network that is down opens all the same, and would fail again with the next beat. Told each time, that would
-                    // keep this node from ever taking over: nothing is taken in the moment after a reconnection.
+                    // Test with a send, because a socket also opens on a network that is down. A flapping link would
+                    // prevent failover for ever, since the core starts nothing just after a reconnection.
                     if let Line::Udp(link) = &line
                         && self.slots[index].fault.is_some()
                         && let Err(error) = link.send(&self.last_sent)
@@ -90,14 +89,13 @@ impl Media {
         }
     }
 
-    /// There is an interface of that name now: whatever waits for it need not wait any longer.
+    /// Retries the closed links of an interface immediately, after it has appeared.
     pub fn device_came(&mut self, device: &str) {
         let waiting = |s: &&mut Slot| s.medium.device() == Some(device) && matches!(s.line, Line::Closed);
         self.slots.iter_mut().filter(waiting).for_each(|slot| slot.retry_at_ns = 0);
     }
 
-    /// An interface has other addresses than before: a broadcast may have to go elsewhere, and what had none to go to may have
-    /// one now.
+    /// Reopens the links of an interface whose addresses have changed, because its broadcast address may be new.
     pub fn device_readdressed(&mut self, device: &str) {
         self.device_came(device);
         let broadcasts = |s: &&mut Slot| matches!(&s.medium, Medium::Bcast { device: at, .. } if at == device);
@@ -106,22 +104,22 @@ impl Media {
         }
     }
 
-    /// An interface has a carrier again. A switch that passes on only what somebody has asked for asks who that was every two
-    /// minutes, and the kernel says nothing by itself.
+    /// Rejoins multicast groups when the carrier returns. A switch with IGMP snooping queries only every two minutes,
+    /// and the kernel sends no report by itself.
     pub fn device_plugged(&mut self, device: &str) {
         let groups = |s: &&mut Slot| matches!(&s.medium, Medium::Mcast { device: at, .. } if at == device);
         for slot in self.slots.iter_mut().filter(groups) {
             if let Line::Udp(line) = &slot.line
                 && let Ok(join) = line.joining_anew()
             {
-                // It may wait for a lock of the kernel.
+                // Joining may block on a kernel lock.
                 let _ = Background::begin(None, join);
             }
         }
     }
 
-    /// A serial line that has hung up is opened again at once, and nothing is said of it if that works: it hangs up when the
-    /// other machine loses its power. One that does so soon after its opening waits, as others do.
+    /// Handles an I/O error. A serial link hangs up when the peer loses power, so it is reopened immediately and
+    /// silently. If it fails again soon after, the normal retry interval applies.
     pub(super) fn broken(&mut self, index: usize, error: &io::Error) -> Option<Change> {
         let (slot, now_ns) = (self.slots.get_mut(index)?, wait::monotonic_ns());
         if !matches!(slot.line, Line::Serial(_)) || slot.retry_at_ns > now_ns {
@@ -138,7 +136,7 @@ impl Media {
     }
 }
 
-/// Where the other machine has a name: gives another line if that means another address by now.
+/// Resolves the peer's host name in the background, and opens a new socket if its address has changed.
 fn begin_looking(medium: &Medium, before: IpAddr, fallback: &Fallback, bell: &Bell) -> Option<Background<Line>> {
     let (Medium::Ucast { device, host, port } | Medium::Ucast6 { device, host, port }) = medium.clone() else {
         return None;
@@ -164,7 +162,7 @@ fn begin_opening(
     Background::begin(Some(bell), move || opened(medium, &services, &fallback))
 }
 
-/// May wait, for a name or the kernel.
+/// Opens a link. May block on DNS or the kernel.
 fn opened(medium: Medium, services: &[IpAddr], fallback: &Fallback) -> Result<Line, LinkError> {
     // The stored address comes first, as a silent name server takes many seconds. The name is looked up once the link is open.
     let address = |host: &str, v6| {

@@ -1,4 +1,4 @@
-//! Names of other hosts. Looking one up may take seconds, so it never happens in the loop.
+//! Resolves host names and the default gateway. A lookup can take seconds, so it never runs in the event loop.
 
 use super::LinkError;
 use super::background::Background;
@@ -10,17 +10,18 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use systole_config::GATEWAY;
 
-/// What is asked when the resolver of this program fails.
+/// The source of addresses when the built-in resolver fails.
 #[derive(Debug, Clone)]
 pub enum Fallback {
-    /// The resolver of the machine. That of a static program knows no NSS module, and treats several name servers differently.
+    /// The system's resolver. That of a static executable has no NSS modules, and handles several name servers
+    /// differently.
     Getent,
-    /// What the hands process has persisted in this state directory. For heart, which may not start a program.
+    /// The addresses saved in this state directory. Used by the heart process, which must not start programs.
     Stored(PathBuf),
 }
 
 impl Fallback {
-    /// Blocks on a program or on the disk.
+    /// Looks up a host. Blocks on a program or on the disk.
     pub fn address(&self, host: &str, v6: bool) -> Option<IpAddr> {
         let all = match self {
             Fallback::Getent => getent(host),
@@ -49,17 +50,17 @@ fn getent(host: &str) -> Vec<IpAddr> {
     all
 }
 
-/// A look-up under way, or its result.
+/// The state of a non-blocking lookup.
 pub enum Resolving {
     Idle,
     UnderWay(Background<IpAddr>),
 }
 
 impl Resolving {
-    /// The address if it is known now: at once for a literal, otherwise after some calls. `Ok(None)` while asking.
+    /// Polls for the address. Returns a literal address immediately, and `Ok(None)` while a lookup is running.
     ///
     /// # Errors
-    /// What the resolver said; the next call asks again.
+    /// Fails if the lookup fails. The next call retries.
     pub fn address(&mut self, host: &str, v6: bool, fallback: &Fallback) -> Result<Option<IpAddr>, LinkError> {
         if host.parse::<IpAddr>().is_ok() {
             return look_up(host, v6, fallback).map(Some);
@@ -75,10 +76,10 @@ impl Resolving {
     }
 }
 
-/// Waits, for seconds where a name service is silent.
+/// Resolves a host. Blocks for seconds if DNS does not respond.
 ///
 /// # Errors
-/// A sentence: the name is not known, or has no address of that family.
+/// Fails if the name is unknown or has no address of the requested family.
 pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, LinkError> {
     if let Ok(literal) = host.parse::<IpAddr>() {
         return if literal.is_ipv6() == v6 { Ok(literal) } else { Err(wrong_family(host, v6)) };
@@ -95,7 +96,7 @@ pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, Link
 /// The router of the default route with the least metric.
 ///
 /// # Errors
-/// A sentence: there is none.
+/// Fails if there is no default route or the routing table is unreadable.
 pub fn gateway() -> Result<Ipv4Addr, LinkError> {
     let table = File::open("/proc/thread-self/net/route").map_err(LinkError::RouteTable)?;
     let routes = BufReader::new(table).lines().map_while(Result::ok).filter_map(|line| default_route(&line));
@@ -110,7 +111,8 @@ pub fn gateway6(interface: &str) -> Option<Ipv6Addr> {
     routes.min_by_key(|(metric, _)| *metric).map(|(_, router)| router)
 }
 
-/// Destination and its prefix, source and its prefix, router, metric, three numbers, interface.
+/// Parses a default route. The fields are destination, prefix, source, prefix, router, metric, three numbers and
+/// interface.
 fn default_route6(line: &str, interface: &str) -> Option<(u32, Ipv6Addr)> {
     let fields: Vec<&str> = line.split_ascii_whitespace().collect();
     let [to, "00", _, _, router, metric, .., name] = fields.as_slice() else { return None };
@@ -119,7 +121,7 @@ fn default_route6(line: &str, interface: &str) -> Option<(u32, Ipv6Addr)> {
     whole.then_some((u32::from_str_radix(metric, 16).ok()?, router))
 }
 
-/// Metric and router of a line of the kernel's table, if it is a default route; numbers as they lie in memory.
+/// Parses the metric and router of a default route in /proc/net/route. Addresses are in native byte order.
 fn default_route(line: &str) -> Option<(u32, Ipv4Addr)> {
     let mut fields = line.split_ascii_whitespace().skip(1);
     let (to, router) = (fields.next()?, u32::from_str_radix(fields.next()?, 16).ok()?);

@@ -1,5 +1,4 @@
-//! From where the other nodes speak, and whose a refused frame seems to be: by the place it comes from, or by the name that
-//! is written on it. Not here: what that means (the core).
+//! Learns the peers' source addresses, and attributes rejected frames to a peer by name and address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -9,35 +8,37 @@ use systole_wire::bears_name;
 
 /// The most addresses that are kept for one node.
 const ADDRESSES_MAX: usize = 8;
-/// Of each node no more is passed on than one frame in so long, or in a keepalive where that is less.
+/// At most one rejected frame per peer reaches the core in this time, or per keepalive if that is shorter.
 const PAUSE_NS: u64 = 100_000_000;
 
-/// What is known of one peer.
+/// The state of one peer.
 struct Sender {
     node: NodeName,
-    /// Where frames came from that were believed.
+    /// The source addresses of authenticated frames.
     addresses: BTreeSet<IpAddr>,
     /// The newest frame on each medium, by its index.
     newest: BTreeMap<usize, (Option<Generation>, Option<Sequence>)>,
-    /// When a refused frame was last passed on, from elsewhere and from there.
+    /// When a rejected frame was last forwarded: from an unknown address, and from a known one.
     passed_ns: [Option<u64>; 2],
 }
 
+/// The source addresses of all peers.
 pub struct Senders {
     others: Vec<Sender>,
     pause_ns: u64,
 }
 
-/// A refused frame that somebody of ours seems to have sent.
+/// A rejected frame that appears to come from a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
     pub node: NodeName,
     pub why: Refusal,
-    /// It comes from where that node is known to be.
+    /// True if it came from a known address of that peer.
     pub placed: bool,
 }
 
 impl Senders {
+    /// Creates the table. In a pair, it starts with the `ucast` addresses.
     pub fn new(configuration: &Configuration) -> Senders {
         let core = &configuration.core;
         let others = core.nodes.iter().filter(|node| **node != core.me);
@@ -50,7 +51,7 @@ impl Senders {
         let pause_ns = u64::try_from(core.timing.keepalive().as_nanos()).unwrap_or(u64::MAX).min(PAUSE_NS);
         let mut senders = Senders { others: others.map(sender).collect(), pause_ns };
         if let [only] = senders.others.as_mut_slice() {
-            // Addresses as they are written; a name that has to be looked up is learned by being heard.
+            // Only literal addresses. The address behind a host name is learnt from received frames.
             let ucast = configuration.media.iter().filter_map(|medium| match medium {
                 Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. } => host.parse::<IpAddr>().ok(),
                 _ => None,
@@ -84,8 +85,8 @@ impl Senders {
         senders.flat_map(|sender| &sender.addresses).copied().collect()
     }
 
-    /// Finds the node that a refused datagram came from. Of a flood only some are passed on, as each one makes the
-    /// core look around.
+    /// Attributes a rejected datagram to a peer. Rate-limited, because each result makes the core re-evaluate its
+    /// state.
     pub fn of_datagram(&mut self, bytes: &[u8], from: IpAddr, why: Refusal, now_ns: u64) -> Option<Refused> {
         // Several clusters may share a port: a sender with another name is somebody else, also at a known
         // address.

@@ -1,5 +1,4 @@
-//! One serial line: frames out of the byte stream, and an outbox that never makes anybody wait.
-//! Not here: opening and settings (systole-sys).
+//! One serial link: splits received bytes into frames, and queues outgoing frames without blocking.
 
 use std::collections::VecDeque;
 use std::io;
@@ -7,54 +6,55 @@ use std::os::fd::{AsFd, BorrowedFd};
 use systole_sys::serial::SerialLink;
 use systole_wire::{Heard, Reject, Session, TextStream};
 
-/// Nothing is put into the kernel's queue while the line needs longer for what is there: a beat that waits here can still make
-/// room for a newer one.
+/// The limit on the kernel's queue, in transmission time. A heartbeat that waits here instead can still be replaced by
+/// a newer one.
 const QUEUE_MS: u32 = 50;
-/// The time between looks at a full queue.
+/// The polling interval while the queue is full.
 const LOOK_AGAIN_NS: u64 = 20_000_000;
-/// A line that takes nothing for this long is stuck: nobody reads, or the flow control lines are not
-/// wired.
+/// A link that accepts nothing for this long is stuck: the peer is not reading, or flow control is not wired.
 const STUCK_NS: u64 = 3_000_000_000;
-/// What a message is to a line on which everything has to wait.
+/// How a message is queued on a slow link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Weight {
-    /// Only the newest one counts.
+    /// A heartbeat, which replaces any older queued one.
     Beat,
-    /// One of many that ask the same; what the line carries otherwise shows as well that this node lives.
+    /// A repeated request, which is dropped if the link is busy. Other traffic equally shows that this node is alive.
     Question,
-    /// Each one counts.
+    /// Any other message, which is queued in order.
     Word,
 }
 
-/// Messages that are no beats and wait for the line; beats replace each other instead.
+/// The limit on queued messages other than heartbeats.
 const WAITING_MAX: usize = 16;
-/// Bytes read in one go, so that a babbling line cannot keep the loop.
+/// The most bytes read at once, so that a noisy link cannot starve the loop.
 const READ_MAX: usize = 16 * 1024;
 
+/// A serial link with its receive buffer and send queue.
 pub struct SerialLine {
     link: SerialLink,
     stream: TextStream,
-    /// The frame being written, and how far it is.
+    /// The frame being written. `written` is the offset in it.
     current: Vec<u8>,
     written: usize,
     waiting: VecDeque<Vec<u8>>,
     beat: Option<Vec<u8>>,
-    /// The same in bytes.
+    /// `QUEUE_MS` in bytes.
     queue_max: usize,
     blocked_since_ns: Option<u64>,
     stuck: bool,
 }
 
-/// What a look at the outbox found.
+/// The state change that a flush detected.
 pub enum Flow {
-    /// As before.
+    /// No change.
     Same,
-    /// The line has just got stuck, or moves again.
+    /// The link has just become stuck.
     Stuck,
     Moving,
 }
 
 impl SerialLine {
+    /// Wraps an open serial device.
     pub fn new(link: SerialLink) -> SerialLine {
         SerialLine {
             queue_max: (link.bytes_per_s() * QUEUE_MS / 1000) as usize,
@@ -69,21 +69,21 @@ impl SerialLine {
         }
     }
 
-    /// The same line after it has hung up, with nothing waiting: the next beat is newer.
+    /// Reopens the link after a hang-up. The queue is dropped, because the next heartbeat supersedes it.
     ///
     /// # Errors
-    /// It does not open.
+    /// Fails if the device cannot be opened.
     pub fn open_again(self) -> io::Result<SerialLine> {
         self.link.open_again().map(SerialLine::new)
     }
 
-    /// It hangs up when the other machine loses its power.
+    /// Returns true if the link hangs up when the peer loses power.
     pub fn reports_power(&self) -> bool {
         self.link.reports_power()
     }
 
-    /// Takes a frame for sending. A beat that has not begun to be written is replaced by a newer one; a question is put
-    /// to a line that is idle only: ten in a second are more than a slow line carries, and beats would wait behind them.
+    /// Queues a frame. Repeated requests are sent only on an idle link, because ten per second would saturate a slow
+    /// one and delay the heartbeats.
     pub fn put(&mut self, bytes: Vec<u8>, weight: Weight) {
         match weight {
             Weight::Beat => self.beat = Some(bytes),
@@ -97,7 +97,7 @@ impl SerialLine {
         self.is_empty() && self.link.queued_output().is_ok_and(|queued| queued == 0)
     }
 
-    /// Writes what the line takes now.
+    /// Writes as much as the link accepts.
     ///
     /// # Errors
     /// The line is gone (hang-up, unplugged adapter).
@@ -110,7 +110,7 @@ impl SerialLine {
             match self.link.write(rest)? {
                 0 => return self.blocked(now_ns),
                 _ if self.stuck => return self.moves_again(),
-                // However much waits behind it: a line that is busy is not stuck.
+                // Any progress means that the link is not stuck, however long the queue is.
                 n => (self.written, self.blocked_since_ns) = (self.written + n, None),
             }
             if self.written >= self.current.len() {
@@ -136,12 +136,12 @@ impl SerialLine {
         if now_ns.saturating_sub(since) < STUCK_NS {
             return Ok(Flow::Same);
         }
-        // The frame that is half written stays: whether the line takes the rest is how we learn that it moves.
+        // Keep the partly written frame: retrying it is how recovery is detected.
         self.waiting.clear();
         Ok(if std::mem::replace(&mut self.stuck, true) { Flow::Same } else { Flow::Stuck })
     }
 
-    /// What lies in the kernel's queue is stale by now; the next beat that gets through shall be a fresh one.
+    /// Discards the stale data in the kernel's queue after a recovery, so that the next heartbeat is current.
     fn moves_again(&mut self) -> io::Result<Flow> {
         self.link.discard_output()?;
         self.current.clear();
@@ -151,17 +151,17 @@ impl SerialLine {
         Ok(Flow::Moving)
     }
 
-    /// When to look at the outbox again although nothing new was put in. A line that is stuck is looked at with each beat.
+    /// Returns when to retry a blocked write. A stuck link is retried only with each heartbeat.
     pub fn next_look_ns(&self, now_ns: u64) -> Option<u64> {
-        self.blocked_since_ns.filter(|_| !self.stuck).map(|_| now_ns + LOOK_AGAIN_NS)
+        if self.blocked_since_ns.is_some() && !self.stuck { Some(now_ns + LOOK_AGAIN_NS) } else { None }
     }
 
-    /// Everything put in has left for the kernel, or never will.
+    /// Returns true if the queue is empty or the link is stuck.
     pub fn is_empty(&self) -> bool {
         self.stuck || self.current.is_empty() && self.waiting.is_empty() && self.beat.is_none()
     }
 
-    /// Reads what is there and gives each frame or refusal.
+    /// Reads the available bytes, and calls `each` for every decoded or rejected frame.
     ///
     /// # Errors
     /// The line is gone.
@@ -180,7 +180,7 @@ impl SerialLine {
                 each(frame);
             }
             if count < bytes.len() {
-                // That was all; what comes now wakes us again.
+                // The buffer is drained. More data will wake the loop again.
                 break;
             }
         }

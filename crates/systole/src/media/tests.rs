@@ -1,4 +1,4 @@
-//! What is said of a link that several media share.
+//! Tests the state of a link that several media share.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

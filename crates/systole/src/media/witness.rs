@@ -1,5 +1,5 @@
-//! The way from a node to its witness machine. It is no medium: other nodes are not heard on it, and it belongs to no interface.
-//! Not here: what the answers mean (core), the other end (witness/).
+//! The UDP channel from a node to its witness host. Unlike a link, it carries no peer traffic and belongs to no
+//! interface.
 
 use super::LinkError;
 use super::background::{Background, Bell};
@@ -11,43 +11,44 @@ use systole_core::{Message, NodeName};
 use systole_sys::udp::Caller;
 use systole_wire::Session;
 
-/// A witness that has been silent for this long may have another address by now.
+/// The witness's name is resolved again after this long without a response.
 const LOOK_AGAIN_NS: u64 = 5_000_000_000;
 /// Datagrams that are read in one go. A flood must not hold the beats up.
 const BURST: usize = 64;
-/// An answer names one beat, and nothing else.
+/// The size limit of a response, which only acknowledges one heartbeat.
 const ANSWER_MAX: usize = 1024;
 
-/// Where a witness machine is looked for.
+/// The configured location of a witness host.
 #[derive(Debug, Clone)]
 pub struct Place {
     pub name: NodeName,
     pub host: String,
     port: u16,
-    /// Where its name is not known, it is called on the first broadcast link.
+    /// The interface of the first broadcast link, used if the name does not resolve.
     device: Option<String>,
     services: Vec<IpAddr>,
 }
 
 impl Place {
+    /// Returns the location, or `None` if no witness host is configured.
     pub fn of(configuration: &Configuration) -> Option<Place> {
         let Some(Witness::Machine { name, host, port: Some(port) }) = configuration.witness.clone() else {
             return None;
         };
         let broadcast = configuration.media.iter().find(|medium| matches!(medium, Medium::Bcast { .. }));
-        let device = broadcast.and_then(Medium::device).filter(|_| host == name.as_str()).map(str::to_owned);
+        let device = if host == name.as_str() { broadcast.and_then(Medium::device).map(str::to_owned) } else { None };
         Some(Place { name, host, port, device, services: configuration.service_addresses() })
     }
 
-    /// Is it found even if its name does not resolve?
+    /// Returns true if the witness can be reached even if its name does not resolve.
     pub fn can_broadcast(&self) -> bool {
         self.device.is_some()
     }
 
-    /// Waits for the name service.
+    /// Opens a socket to the witness. Blocks on DNS.
     ///
     /// # Errors
-    /// A sentence.
+    /// Fails if the name does not resolve and there is no broadcast link, or if the socket cannot be opened.
     pub fn open(&self, fallback: &Fallback) -> Result<Caller, LinkError> {
         let found =
             look_up(&self.host, false, fallback).or_else(|why| look_up(&self.host, true, fallback).map_err(|_| why));
@@ -59,7 +60,7 @@ impl Place {
         opened.map_err(LinkError::Io)
     }
 
-    /// The answers that have come.
+    /// Reads the pending responses from the witness.
     pub fn answers(&self, caller: &Caller, session: &mut Session) -> Vec<Message> {
         let mut buffer = [0; ANSWER_MAX];
         let read = std::iter::from_fn(|| Some(session.read_datagram(caller.receive(&mut buffer)?)));
@@ -68,7 +69,7 @@ impl Place {
     }
 }
 
-/// The way, kept open.
+/// A socket to the witness that is reopened when necessary.
 pub struct Way {
     place: Place,
     fallback: Fallback,
@@ -78,19 +79,21 @@ pub struct Way {
 }
 
 impl Way {
+    /// Creates the channel without opening it.
     pub fn to(place: Place, fallback: Fallback) -> Way {
         Way { place, fallback, caller: None, opening: None, look_at_ns: 0 }
     }
 
+    /// Returns the socket to poll, if it is open.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.caller.as_ref().map(AsFd::as_fd)
     }
 
-    /// Opens it beside the loop, at first and whenever the witness is silent.
+    /// Opens the socket in the background, at start-up and whenever the witness stops responding.
     pub fn look_after(&mut self, bell: &Bell, now_ns: u64) {
         if let Some(opened) = self.opening.as_ref().and_then(Background::take) {
             (self.opening, self.look_at_ns) = (None, now_ns + LOOK_AGAIN_NS);
-            // An answer may be on its way to the socket that is in use.
+            // Keep the old socket if the address is unchanged, because a response may be in flight.
             let moved = |new: &Caller| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
             self.caller = opened.ok().filter(moved).or(self.caller.take());
         }
@@ -101,7 +104,7 @@ impl Way {
         }
     }
 
-    /// What cannot be sent shows as a witness that does not answer.
+    /// Sends a datagram. A failure shows as a missing response.
     pub fn send(&mut self, datagram: &[u8]) {
         let gone = |error: std::io::Error| error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error());
         if self.caller.as_ref().is_some_and(|caller| caller.send(datagram).is_err_and(gone)) {
@@ -109,6 +112,7 @@ impl Way {
         }
     }
 
+    /// Reads the pending responses.
     pub fn receive(&mut self, session: &mut Session, now_ns: u64) -> Vec<Message> {
         let answers = self.caller.as_ref().map(|caller| self.place.answers(caller, session)).unwrap_or_default();
         if !answers.is_empty() {

@@ -1,33 +1,32 @@
-//! Copies of the configuration that the daemon accepted. If a file is spoilt later, the administrator and the next daemon find the
-//! good one here. Only root may read the copy of authkeys, and that of an ha.cf with fence lines.
-//! Not here: whether a file is good (systole-config), by which a daemon starts (files.rs).
+//! Saves the last valid configuration, as a fallback for the operator and the next daemon. Only root may read the copy
+//! of authkeys, and of an ha.cf with fence lines.
 
 use super::{Directory, Found, SaveError, Store, Writer};
 use std::path::{Path, PathBuf};
 use systole_config::{SourceFile, Sources, fence, plain_text};
 
 const AUTHKEYS: &str = "authkeys";
-/// Which machine accepted them: an image of its disk may run as another one.
+/// The file with the machine id of the host that saved the copies, to detect a cloned disk.
 const MACHINE: &str = "machine";
 
-/// Where they lie.
+/// Returns the directory of the copies.
 pub fn directory(state_dir: &Path) -> PathBuf {
     state_dir.join("accepted")
 }
 
-/// Puts them there; what is the same already is not written again.
+/// Saves the files that have changed.
 ///
 /// # Errors
-/// A sentence; the node runs without that.
+/// Fails if a file cannot be written. The node can run without the copies.
 pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), SaveError> {
-    // Last, so that it never stands beside files of another machine.
+    // Write the machine id last, so that it never vouches for another host's files.
     let machine = machine().unwrap_or_default();
     let all = [("ha.cf", &files.ha_cf), ("haresources", &files.haresources), (AUTHKEYS, &files.authkeys)];
     let texts = all.iter().filter_map(|(name, file)| Some((*name, file.as_ref().ok()?.text.as_slice())));
     texts.chain([(MACHINE, machine.as_bytes())]).try_for_each(|(name, text)| put(state_dir, name, text))
 }
 
-/// The keys alone, which a running daemon reads anew.
+/// Saves only authkeys, after a key reload.
 ///
 /// # Errors
 /// As [`keep`].
@@ -46,7 +45,7 @@ fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
     store.replace(name, text).map_err(|error| SaveError::Configuration(directory.join(name), error))
 }
 
-/// The text of one of them; nothing where it was not kept, or another machine did that.
+/// Returns a saved file, or `None` if it is missing or was saved by another host.
 pub fn text(state_dir: &Path, name: &str) -> Option<Vec<u8>> {
     let store = Store::new(Directory::new(&directory(state_dir)), Writer::Heart);
     let read = |name| match store.read(name) {
@@ -58,7 +57,7 @@ pub fn text(state_dir: &Path, name: &str) -> Option<Vec<u8>> {
     if elsewhere { None } else { read(name) }
 }
 
-/// What systemd calls this machine by.
+/// Returns systemd's machine id.
 fn machine() -> Option<String> {
     std::fs::read_to_string("/etc/machine-id").ok().map(|id| id.trim().to_owned())
 }

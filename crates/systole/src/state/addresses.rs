@@ -1,5 +1,5 @@
 //! The file `addresses`: what the host names of ha.cf last resolved to.
-//! Not here: who writes it (hands/host_names.rs), who uses it (media/resolve.rs).
+//! See hands/host_names.rs for the writer.
 
 use super::{Directory, Found, Store, Writer, rights};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ fn store(state_dir: &Path) -> Store<Directory> {
     Store::new(Directory::new(state_dir), Writer::Hands)
 }
 
-/// A missing or damaged file knows no name.
+/// Reads the addresses. A missing or damaged file counts as empty.
 pub fn read(state_dir: &Path) -> HostAddresses {
     match store(state_dir).read(FILE) {
         Found::Bytes(bytes) => rights::parse(&bytes).unwrap_or_default(),
@@ -24,8 +24,10 @@ pub fn read(state_dir: &Path) -> HostAddresses {
     }
 }
 
+/// Replaces the stored addresses.
+///
 /// # Errors
-/// Of the file system.
+/// Fails if the file cannot be written.
 pub fn write(state_dir: &Path, all: &HostAddresses) -> io::Result<()> {
     store(state_dir).replace(FILE, rights::text(all).as_bytes())
 }

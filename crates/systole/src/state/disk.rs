@@ -1,5 +1,4 @@
-//! The few things done to the state directory, so that a test can put a model of a disk in the kernel's place.
-//! Not here: in which order they are done (`Store`), what the files say.
+//! The file system operations on the state directory, as a trait so that tests can simulate a disk.
 
 use rustix::fs::{OFlags, StatVfsMountFlags};
 use rustix::io::Errno;
@@ -8,32 +7,32 @@ use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-/// A file longer than this is none of ours.
+/// The size limit of a state file.
 pub const LENGTH_MAX: u64 = 256 * 1024;
 
 /// One directory. Names are plain file names in it; every error is the file system's.
 pub trait Disk {
     /// A file that is being written.
     type File;
-    /// The whole content; a file beyond [`LENGTH_MAX`] and whatever is no plain file are errors.
+    /// Reads a whole file. Fails if it exceeds [`LENGTH_MAX`] or is not a regular file.
     fn read(&self, name: &str) -> io::Result<Vec<u8>>;
-    /// A new file to write to; an error when the name is taken.
+    /// Creates a file. Fails if it exists.
     fn create(&self, name: &str) -> io::Result<Self::File>;
-    /// Appends all of it.
+    /// Appends all bytes.
     fn write(&self, file: &mut Self::File, bytes: &[u8]) -> io::Result<()>;
-    /// Returns when the content is on the medium. After an error nobody knows what is: such a file must not be used.
+    /// Flushes a file to disk. After an error its content is undefined, and it must not be used.
     fn sync(&self, file: &mut Self::File) -> io::Result<()>;
-    /// A second name for the same file; an error when that is taken.
+    /// Creates a hard link. Fails if `to` exists.
     fn link(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Takes the place of whatever had the second name, in one step.
+    /// Renames a file, atomically replacing `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Takes the name away.
+    /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// Makes the directory when it is not there.
+    /// Creates the directory if it is missing.
     fn make_directory(&self) -> io::Result<()>;
-    /// Returns when all names are on the medium.
+    /// Flushes the directory entries to disk.
     fn sync_directory(&self) -> io::Result<()>;
-    /// Is there room for what is to be written next? Nothing is written to find that out.
+    /// Checks, without writing, that the file system has space and is writable.
     fn has_room(&self) -> io::Result<()>;
 }
 
@@ -41,29 +40,31 @@ pub trait Disk {
 #[derive(Debug, Clone)]
 pub struct Directory {
     path: PathBuf,
-    /// Mode, user and group of the files that are made there.
+    /// The mode of new files. `owner` is their user and group.
     mode: u32,
     owner: Option<(u32, u32)>,
-    /// Its files have to survive a power cut.
+    /// True if writes must survive a power failure.
     durable: bool,
 }
 
 impl Directory {
+    /// Returns a directory with durable writes and world-readable files.
     pub fn new(path: &Path) -> Directory {
         Directory { path: path.to_owned(), mode: 0o644, owner: None, durable: true }
     }
 
-    /// What is made there is for its owner alone.
+    /// Returns a directory whose new files only their owner can read.
     pub fn of_secrets(path: &Path) -> Directory {
         Directory { mode: 0o600, ..Directory::new(path) }
     }
 
-    /// The run directory. A boot empties it, so no write waits for a disk. Lines of haresources may hold secrets.
+    /// Returns a run directory. Writes are not synced, because a boot empties it. Files are private, because
+    /// haresources lines may contain secrets.
     pub fn until_boot(path: &Path) -> Directory {
         Directory { durable: false, ..Directory::of_secrets(path) }
     }
 
-    /// Its new files get this user and group, and exactly this mode.
+    /// Sets the user, group and exact mode of new files.
     pub fn owned_by(self, user: u32, group: u32, mode: u32) -> Directory {
         Directory { mode, owner: Some((user, group)), ..self }
     }
@@ -73,7 +74,7 @@ impl Disk for Directory {
     type File = File;
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
-        // A pipe in the place of a file must not hold the start up.
+        // A named pipe in place of the file must not block the start.
         let flags = i32::try_from(OFlags::NONBLOCK.bits()).unwrap_or(0);
         let file = OpenOptions::new().read(true).custom_flags(flags).open(self.path.join(name))?;
         if !file.metadata()?.is_file() {
@@ -88,7 +89,7 @@ impl Disk for Directory {
     }
 
     fn create(&self, name: &str) -> io::Result<File> {
-        // Nobody else may open it before it has its group.
+        // Keep the file private until it has its final group.
         let mode = if self.owner.is_some() { 0o600 } else { self.mode };
         let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(self.path.join(name))?;
         if let Some((user, group)) = self.owner {
@@ -123,7 +124,7 @@ impl Disk for Directory {
             return Ok(());
         }
         DirBuilder::new().recursive(true).mode(0o755).create(&self.path)?;
-        // Its own name lives in the directory above.
+        // The new directory is durable only once its parent is synced.
         self.path.parent().map_or(Ok(()), |above| File::open(above)?.sync_all())
     }
 
@@ -136,7 +137,7 @@ impl Disk for Directory {
         if system.f_flag.contains(StatVfsMountFlags::RDONLY) {
             return Err(Errno::ROFS.into());
         }
-        // Some file systems count no files.
+        // Some file systems report a total of zero.
         let full = system.f_bfree == 0 && system.f_blocks > 0 || system.f_ffree == 0 && system.f_files > 0;
         if full { Err(Errno::NOSPC.into()) } else { Ok(()) }
     }

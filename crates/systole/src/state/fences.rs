@@ -1,5 +1,4 @@
 //! The file `fences`: the last result of `systole fence test` for each device.
-//! Not here: the test (ctl/fence.rs), what follows from it (hands/fence/keeper.rs).
 
 use super::{Directory, Found, Store, Writer, rights};
 use std::collections::BTreeMap;
@@ -7,6 +6,7 @@ use std::io;
 use std::path::Path;
 use systole_core::readiness::SwitchTest;
 
+/// The file name.
 pub const FENCES: &str = "fences";
 
 /// The results by the fingerprint of the device.
@@ -28,7 +28,7 @@ pub fn read(state_dir: &Path) -> Option<SwitchTests> {
 /// Replaces the result of one device, and forgets its refusal.
 ///
 /// # Errors
-/// Of the file system.
+/// Fails if the file cannot be written.
 pub fn record(state_dir: &Path, fingerprint: String, result: SwitchTest) -> io::Result<()> {
     let mut all = read(state_dir).unwrap_or_default();
     all.remove(&refusal_key(&fingerprint));
@@ -44,7 +44,7 @@ pub fn refusal(all: &SwitchTests, fingerprint: &str) -> Option<String> {
 /// Records a refusal, or its end. It is kept apart from a failed test, because the daemon goes on trying such a device.
 ///
 /// # Errors
-/// Of the file system.
+/// Fails if the file cannot be written.
 pub fn record_refusal(state_dir: &Path, fingerprint: &str, why: Option<String>) -> io::Result<()> {
     let mut all = read(state_dir).unwrap_or_default();
     all.insert(refusal_key(fingerprint), why.map_or(SwitchTest::Never, SwitchTest::Failed));

@@ -1,11 +1,10 @@
-//! The forms of `hb_generation`, `hb_uuid` and `life`, and the checksum of our own files.
-//! Not here: which of them is believed (load), the file `peers`.
+//! The formats of `hb_generation`, `hb_uuid` and `life`, and the line checksum of Systole's own state files.
 
 use systole_core::{Generation, Uuid};
 
 /// Width of the number in Heartbeat's file; a newline follows.
 const GENERATION_COLUMNS: usize = 15;
-/// Nobody starts that often; above it there would be no room to grow.
+/// A larger generation must be corrupt, and would leave no room to increment.
 const GENERATION_MAX: u64 = u64::MAX >> 1;
 
 /// Generation and identity of a node.
@@ -20,7 +19,7 @@ pub fn generation_text(generation: Generation) -> String {
     format!("{:>GENERATION_COLUMNS$}\n", generation.0)
 }
 
-/// Reads `hb_generation`. Without its newline it is torn, and its number may be any other one.
+/// Parses `hb_generation`. A missing newline means a torn write, so the number cannot be trusted.
 pub fn generation(bytes: &[u8]) -> Option<Generation> {
     number(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?.trim_matches(' '))
 }
@@ -42,12 +41,12 @@ pub fn life(bytes: &[u8]) -> Option<Life> {
     Some(Life { uuid: self::uuid(&digits.to_be_bytes())?, generation: number(generation)? })
 }
 
-/// One line with its checksum and newline.
+/// Appends the checksum and a newline.
 pub fn sealed(text: &str) -> String {
     format!("{text} {:08x}\n", checksum(text.as_bytes()))
 }
 
-/// What stands before the checksum of a line, when that is right.
+/// Returns a line without its checksum, if that is correct.
 pub fn unsealed(line: &str) -> Option<&str> {
     let (text, seal) = line.rsplit_once(' ')?;
     (format!("{:08x}", checksum(text.as_bytes())) == seal).then_some(text)

@@ -1,5 +1,4 @@
-//! A running node: brings the disk to what the node knows, and puts back what somebody took away or set back.
-//! Not here: when that is done (`hands::memory`).
+//! Updates the state files of a running node, and restores any that were deleted or rolled back.
 
 use super::forms::{self, Life};
 use super::load::look;
@@ -7,21 +6,21 @@ use super::{Disk, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, peers:
 use std::io;
 use systole_core::{Generation, NodeName, Uuid};
 
-/// What a running node knows and must know after a restart.
+/// The state that must survive a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kept {
     pub uuid: Uuid,
-    /// In force now.
+    /// The current generation.
     pub generation: Generation,
-    /// How far peers were heard in this life.
+    /// The peers' sequence numbers received by this incarnation.
     pub peers: Peers,
 }
 
-/// Writes whatever the disk knows less of; numbers there only grow. Of the peers there, only `nodes` are kept. Gives
-/// the names of the files written.
+/// Writes the files that are out of date, and returns their names. Stored numbers never decrease. Stored peers that are
+/// not in `nodes` are dropped.
 ///
 /// # Errors
-/// One sentence a person can read about the first file that could not be written; the others are tried all the same.
+/// Returns the first failure, after trying all files.
 pub fn keep<D: Disk>(store: &Store<D>, kept: &Kept, nodes: &[NodeName]) -> Result<Vec<&'static str>, SaveError> {
     let mut written = Vec::new();
     let generation = keep_generation(store, kept.generation, &mut written)
@@ -44,7 +43,8 @@ fn keep_generation<D: Disk>(
     Ok(())
 }
 
-/// `hb_uuid` alone may be gone because somebody wants another identity at the next start.
+/// Saves the identity. If only `hb_uuid` is missing it is not restored, because an operator may want a new UUID at the
+/// next start.
 fn keep_life<D: Disk>(store: &Store<D>, kept: &Kept, written: &mut Vec<&'static str>) -> io::Result<()> {
     let (life, uuid) = (look(store, LIFE, forms::life), look(store, UUID, forms::uuid));
     if uuid.damage.is_some() || (uuid.value.is_none() && life.value.is_none()) {

@@ -1,21 +1,21 @@
-//! A start: reads what is there, makes the best of what is damaged, and writes the new life down.
-//! Nothing on a disk keeps a node from starting. Not here: how a file is replaced (`Store`).
+//! Loads the state at start-up, recovers from damaged files, and saves the new generation. No disk error keeps a node
+//! from starting.
 
 use super::forms::{self, Life};
 use super::{Disk, Found, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, rights, rule};
 use std::path::Path;
 use systole_core::{Agreed, Generation, Identity, Uuid};
 
-/// Two identities made by chance differ in about 64 bits; in so few only when one is a damaged copy of the other.
+/// Two random UUIDs differ in about 64 bits. A difference this small means that one is a damaged copy of the other.
 const DAMAGED_BITS_MAX: u32 = 8;
 
-/// One file as it was found: what it says, or what is wrong with it, or neither when it is not there.
+/// A parsed file: its value, or its damage, or neither if it is missing.
 pub(super) struct Look<T> {
     pub value: Option<T>,
     pub damage: Option<String>,
 }
 
-/// Reads a file and understands it.
+/// Reads and parses a file.
 pub(super) fn look<D: Disk, T>(store: &Store<D>, name: &str, parse: fn(&[u8]) -> Option<T>) -> Look<T> {
     match store.read(name) {
         Found::Absent => Look { value: None, damage: None },
@@ -28,11 +28,11 @@ pub(super) fn look<D: Disk, T>(store: &Store<D>, name: &str, parse: fn(&[u8]) ->
     }
 }
 
-/// The identity of this start, one generation further, with what is known of the peers; and warnings for people. `place`
-/// is the directory for their sake, `now_s` the wall clock in seconds since 1970, `fresh` makes an identity.
+/// Returns the identity with the next generation and the peers' state, and any warnings. `place` is the directory to
+/// name in warnings, `now_s` is Unix time in seconds, and `fresh` generates a UUID.
 ///
 /// # Errors
-/// Only of `fresh`.
+/// Fails only if `fresh` fails.
 pub fn load<D: Disk>(
     store: &Store<D>,
     place: &Path,
@@ -44,7 +44,7 @@ pub fn load<D: Disk>(
     let number = look(store, GENERATION, forms::generation);
     let (found, damage) = peers::load(store);
     let agreed = look(store, rule::RULE, rule::parse);
-    // A node that remembers its peers and no rule has never agreed to one.
+    // If the peers are stored but no quorum rule is, this node has never agreed to one.
     let never = agreed.damage.is_none() && !found.is_empty();
     let records = look(store, rights::RIGHTS, rights::records);
     let identity = Identity {
@@ -73,15 +73,15 @@ pub fn load<D: Disk>(
     Ok((identity, warnings.said))
 }
 
-/// Above the last one, and not below the clock: a lost file with a right clock, or a kept file with a wrong clock,
-/// still grows. Where both are lost the peer tells us (core, `GenerationRaised`).
+/// Returns a generation above the last one and not below the clock, so it grows even if the file is lost or the clock
+/// is wrong. If both happen, the peer corrects it (`GenerationRaised`).
 fn next_generation(kept: Option<Generation>, copy: Option<Generation>, now_s: u64) -> Generation {
     let last = kept.max(copy).map_or(0, |generation| generation.0);
     Generation(last.saturating_add(1).max(now_s))
 }
 
-/// The identity on disk, or from its copy when it is damaged. One that was taken away is meant to be a new one: so
-/// people part two machines of one disk image.
+/// Returns the stored UUID, or its backup if it is damaged. A deleted UUID is not restored, because that is how
+/// operators give a cloned host a new one.
 fn known_uuid<D: Disk>(store: &Store<D>, life: Option<&Life>, warnings: &mut Warnings) -> Option<Uuid> {
     let copy = life.map(|life| life.uuid);
     let found = look(store, UUID, forms::uuid);
@@ -102,7 +102,7 @@ fn differing_bits(one: Uuid, other: Uuid) -> u32 {
     one.0.iter().zip(other.0).map(|(a, b)| (a ^ b).count_ones()).sum()
 }
 
-/// Identity first: `life` is on disk only where `hb_uuid` was.
+/// Saves the identity. The backup is written only after `hb_uuid` has been.
 fn write<D: Disk>(store: &Store<D>, identity: &Identity, peers: Option<String>) -> Result<(), SaveError> {
     let named = |name: &'static str| move |error: std::io::Error| SaveError::File(name, error);
     let life = Life { uuid: identity.uuid, generation: identity.generation };
@@ -117,7 +117,7 @@ fn write<D: Disk>(store: &Store<D>, identity: &Identity, peers: Option<String>) 
     number.and(copy).and(peers)
 }
 
-/// Lines for people: what happened, what is done about it, what to do.
+/// Collects warnings for the log.
 struct Warnings<'a> {
     place: &'a Path,
     said: Vec<String>,

@@ -1,24 +1,23 @@
-//! A disk that may do whatever a real one may when the power goes: what was not synced is there, or not, or in part,
-//! and every name for itself. Calls are counted, so that power can go before each of them, or one of them can fail.
-//! Not here: what must hold afterwards.
+//! A simulated disk for crash tests. After a power failure, unsynced data may be present, absent or torn, independently
+//! for each name. Calls are counted, so that a fault can be injected at each.
 
 use super::Disk;
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
-/// What is on the medium: content of each name.
+/// The content of each file on disk.
 pub type Medium = BTreeMap<String, Vec<u8>>;
 
-/// What goes wrong, by the number of the call, counted from 0.
+/// The fault to inject. Calls are numbered from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     Nothing,
-    /// From this call on nothing happens any more.
+    /// The power fails before this call.
     PowerCut(usize),
-    /// The first call fails, the ones after it do not; before the second one the power goes.
+    /// The call with the first number fails, and the power fails before the call with the second.
     Once(usize, usize),
-    /// Every call that needs the medium fails from here on.
+    /// Every call from this one on fails.
     Dead(usize),
     /// Every call that needs room fails.
     Full,
@@ -27,13 +26,13 @@ pub enum Trouble {
 #[derive(Debug, Clone)]
 struct File {
     content: Vec<u8>,
-    /// Nobody knows how much of it is on the medium.
+    /// True if the content has not been synced.
     dirty: bool,
-    /// Its sync failed once: the kernel has forgotten what was dirty, and later syncs lie.
+    /// A sync has failed. The kernel has dropped the dirty state, so later syncs falsely succeed.
     lying: bool,
 }
 
-/// A change of one name.
+/// A change to one directory entry.
 #[derive(Debug, Clone)]
 struct Change {
     name: String,
@@ -56,7 +55,7 @@ struct State {
 pub struct Model {
     before: Medium,
     trouble: Trouble,
-    /// A disk whose sync of files is none; for the judge of the judge.
+    /// Turns file syncs into no-ops, to verify that the tests can detect damage.
     pub sync_is_nothing: bool,
     state: RefCell<State>,
 }
@@ -75,7 +74,7 @@ impl Model {
         self.state.borrow().calls
     }
 
-    /// Everything that may be on the medium if the power goes now.
+    /// Returns every possible disk content after a power failure at this point.
     pub fn after_power_cut(&self) -> Vec<Medium> {
         let state = self.state.borrow();
         let open: Vec<usize> = (0..state.changes.len()).filter(|i| !state.changes[*i].synced).collect();
@@ -106,7 +105,7 @@ impl Model {
         all.into_iter().collect()
     }
 
-    /// What is there without a power cut.
+    /// Returns the content without a power failure.
     pub fn content(&self) -> Medium {
         let state = self.state.borrow();
         state.names.iter().map(|(name, file)| (name.clone(), state.files[*file].content.clone())).collect()
@@ -133,7 +132,7 @@ impl Model {
 }
 
 impl File {
-    /// Torn at each byte, in three ways, or garbage.
+    /// Returns the possible contents after a power failure: garbage, or torn at any byte in three ways.
     fn may_hold(&self) -> Vec<Vec<u8>> {
         let (whole, length) = (&self.content, self.content.len());
         if !self.dirty {
@@ -142,7 +141,7 @@ impl File {
         let mut all = vec![vec![0xff; length]];
         for end in 0..=length {
             let zeros = |count| std::iter::repeat_n(0, count);
-            // Cut off; or the length is there and the rest is not; or the later block is there and the earlier is not.
+            // Truncated, zeroed at the end, or zeroed at the start.
             all.push(whole[..end].to_vec());
             all.push(whole[..end].iter().copied().chain(zeros(length - end)).collect());
             all.push(zeros(end).chain(whole[end..].iter().copied()).collect());
@@ -217,7 +216,7 @@ impl Disk for &Model {
         Ok(())
     }
 
-    /// Both names change each for itself, which is worse than any file system in use.
+    /// The two entries change independently, which is worse than any real file system.
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut state = self.call(false)?;
         let file = state.file(from)?;

@@ -1,12 +1,11 @@
-//! The file `maintenance`: the record by which the cluster leaves groups alone, with its ends by the clock of this machine, as
-//! nothing else outlives a boot. Not here: when it is written (hands), what follows from it (core).
+//! The format of the state file `maintenance`. It stores wall-clock times, because no other clock survives a reboot.
 
 use super::forms::{sealed, unsealed};
 use systole_core::beat::{NAMED_MAX, WHY_MAX};
 use systole_core::{GroupId, Pause};
 
-/// One line: number, when it was written, its end, until when an earlier record may hold (milliseconds since 1970), groups or
-/// `-`, the reason, and the checksum. Nothing when all of that is over.
+/// Formats one line: number, time of writing, end, latest end of any earlier record (all Unix milliseconds), groups or
+/// `-`, reason and checksum. Returns an empty string if both ends have passed.
 pub fn text(pause: &Pause, now_ms: u64) -> String {
     if pause.left_ms.max(pause.echo_ms) == 0 {
         return String::new();
@@ -18,7 +17,7 @@ pub fn text(pause: &Pause, now_ms: u64) -> String {
     sealed(&format!("{number} {now_ms} {until} {echo} {groups} {}", pause.why))
 }
 
-/// What is left of it now. Nothing: the file is damaged.
+/// Parses the file. Returns `None` if it is damaged, and `Some(None)` if no maintenance remains at `now_ms`.
 pub fn parse(bytes: &[u8], now_ms: u64) -> Option<Option<Pause>> {
     if bytes.is_empty() {
         return Some(None);
@@ -35,7 +34,7 @@ pub fn parse(bytes: &[u8], now_ms: u64) -> Option<Option<Pause>> {
     if groups.len() > NAMED_MAX || why.len() > WHY_MAX {
         return None;
     }
-    // A clock that was set back makes nothing longer than it was.
+    // A clock that was set back must not extend the maintenance.
     let left = |at: u64| u32::try_from(at.saturating_sub(now_ms.max(written))).ok();
     let pause = Pause { number: count, left_ms: left(until)?, echo_ms: left(echo)?, groups, why };
     Some(Some(pause).filter(|pause| pause.left_ms.max(pause.echo_ms) > 0))

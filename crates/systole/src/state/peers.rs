@@ -1,16 +1,16 @@
-//! The file `peers`: how far each peer was heard, so that a replay of older frames is refused after a restart, and what it
-//! could not stop, so that nobody takes that for its silence. A number too high would refuse the peer itself, so each line
-//! carries a checksum. Not here: when it is written.
+//! The state file `peers`. It stores each peer's last sequence number, to reject replays after a restart, and the
+//! groups that the peer failed to stop, so that they are not taken over when it falls silent. Each line has a checksum,
+//! because a number that is too high would lock the peer out.
 
 use super::forms::{sealed, unsealed};
 use super::{Disk, Found, PEERS, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::{Generation, GroupId, NodeName, Sequence};
 
-/// What is known of each peer.
+/// The stored state of each peer.
 pub type Peers = BTreeMap<NodeName, Heard>;
 
-/// How far one was heard, and which groups it could not stop by then.
+/// A peer's last generation and sequence number, and the groups that it had failed to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heard {
     pub life: Generation,
@@ -18,7 +18,7 @@ pub struct Heard {
     pub unstopped: BTreeSet<GroupId>,
 }
 
-/// What the file says, and what is wrong with it. No file means nothing known.
+/// Returns the valid entries and a description of any damage. A missing file counts as empty.
 pub fn load<D: Disk>(store: &Store<D>) -> (Peers, Option<String>) {
     match store.read(PEERS) {
         Found::Absent => (Peers::new(), None),
@@ -27,7 +27,7 @@ pub fn load<D: Disk>(store: &Store<D>) -> (Peers, Option<String>) {
     }
 }
 
-/// One line a peer: name, generation, sequence, both decimal, groups if there are any, and the checksum of what stands before it.
+/// Formats one line per peer: name, decimal generation and sequence number, any groups, and checksum.
 pub fn text(peers: &Peers) -> String {
     let line = |(node, heard): (&NodeName, &Heard)| {
         let groups: Vec<String> = heard.unstopped.iter().map(|group| format!("{:08x}", group.0)).collect();
@@ -37,7 +37,7 @@ pub fn text(peers: &Peers) -> String {
     peers.iter().map(line).collect()
 }
 
-/// What was heard further on for each peer; of two that were heard equally far, the other one.
+/// Merges `others` into `peers`, keeping the newer entry. On a tie, `others` wins.
 pub fn join(peers: &mut Peers, others: Peers) {
     for (node, heard) in others {
         if peers.get(&node).is_none_or(|known| (heard.life, heard.number) >= (known.life, known.number)) {
@@ -46,11 +46,11 @@ pub fn join(peers: &mut Peers, others: Peers) {
     }
 }
 
-/// Good lines are taken, whatever the others are: each stands for itself.
+/// Parses each line independently, so that damage loses only the affected peers.
 fn parse(bytes: &[u8]) -> (Peers, Option<String>) {
     let mut peers = Peers::new();
     let mut bad = Vec::new();
-    // Bytes that are no text make only their own line a bad one.
+    // Invalid UTF-8 damages only its own line.
     for (index, line) in String::from_utf8_lossy(bytes).split_terminator('\n').enumerate() {
         match parse_line(line) {
             Some((node, heard)) => join(&mut peers, [(node, heard)].into()),

@@ -1,5 +1,4 @@
-//! The file `rights` of a node, and the book of a witness machine: who may go on alone with which data.
-//! Not here: when they are written (core), and by whom (hands, witness).
+//! The checksummed JSON format of the write grants, in a node's `rights` file and a witness's `book.*` files.
 
 use super::forms::{sealed, unsealed};
 use serde::Serialize;
@@ -7,6 +6,7 @@ use serde::de::DeserializeOwned;
 use systole_core::GroupId;
 use systole_core::right::{Line, Record, Records};
 
+/// The file name on a node.
 pub const RIGHTS: &str = "rights";
 
 /// One line of JSON, and its checksum.
@@ -14,10 +14,12 @@ pub fn text(value: &impl Serialize) -> String {
     sealed(&serde_json::to_string(value).unwrap_or_default())
 }
 
+/// Parses a checksummed JSON line. Returns `None` if it is damaged.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     serde_json::from_str(unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?).ok()
 }
 
+/// Parses a node's write grants. Returns `None` if they are damaged or out of range.
 pub fn records(bytes: &[u8]) -> Option<Records> {
     let records: Vec<(GroupId, Record)> = parse(bytes)?;
     records.into_iter().map(|(id, record)| (record.line.number < Line::NUMBER_MAX).then_some((id, record))).collect()

@@ -1,18 +1,19 @@
-//! The file `rule`: what this node has agreed with the others about the third voice.
-//! Not here: when it is written (core), and by whom (hands).
+//! The state file `rule`: the quorum rule that this node has agreed with its peers.
 
 use super::forms::{sealed, unsealed};
 use systole_core::vote::{Agreed, Seat};
 
+/// The file name.
 pub const RULE: &str = "rule";
 
-/// One line: the number of the rule, the mark of the folder or `-`, the seat of a node that was left alone or `-`, and the
-/// checksum.
+/// Formats one line: the rule's number, the witness store's mark or `-`, the index of a node that was left to run alone
+/// or `-`, and the checksum.
 pub fn text(Agreed { number, folder, spares }: Agreed) -> String {
     let word = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
     sealed(&format!("{number} {} {}", word(folder), word(spares.map(|seat| seat.0.into()))))
 }
 
+/// Parses the file. Returns `None` if it is damaged.
 pub fn parse(bytes: &[u8]) -> Option<Agreed> {
     let line = unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
     let [number, mark, seat] = line.split(' ').collect::<Vec<_>>()[..] else { return None };

@@ -1,5 +1,5 @@
-//! The file `silences`: for each peer and day the longest silence that it survived, and how long it was watched.
-//! Bounded: a week of days for each node of ha.cf. Not here: when it is written (hands).
+//! The state file `silences`. For each peer and each day of the last week, it stores the longest heartbeat gap that was
+//! not a failure, and the time observed.
 
 use super::forms::{sealed, unsealed};
 use crate::time::ms;
@@ -8,52 +8,55 @@ use std::time::Duration;
 use systole_core::{NodeName, Observed};
 use systole_sys::wait;
 
-/// The file.
+/// The file name.
 pub const FILE: &str = "silences";
 
 /// Days since 1970.
 pub type Day = u64;
-/// What was observed, by node and day.
+/// The observations by node and day.
 pub type Book = BTreeMap<NodeName, BTreeMap<Day, Observed>>;
 
 /// The number of days that count, including today.
 const DAYS: u64 = 7;
-/// More names than any cluster has are none of a daemon of ours.
+/// The limit on names read from a file, which no real cluster reaches.
 const NAMES_MAX: usize = 256;
 
 /// The line with the keepalive has the form of a node's line, so that earlier versions skip it as an unknown node.
 const KEEPALIVE: &str = "keepalive.invalid";
 
-/// The line that says under which keepalive the silences were measured. Each includes one such interval.
+/// Formats the line with the keepalive at which the gaps were measured. Each gap includes one such interval.
 pub fn keepalive_line(keepalive: Duration) -> String {
     sealed(&format!("{KEEPALIVE} 0 {} 0", ms(keepalive)))
 }
 
-/// `None` for the file of an earlier version.
+/// Returns the stored keepalive, or `None` for a file from an earlier version.
 pub fn keepalive(bytes: &[u8]) -> Option<Duration> {
     let (node, _, line) = parse_line(String::from_utf8_lossy(bytes).lines().next()?)?;
     (node.as_str() == KEEPALIVE).then(|| Duration::from_millis(line.worst_ms))
 }
 
-/// Converts the silences to another keepalive. The peers were late by as much as before.
+/// Converts the gaps to another keepalive, preserving how late the heartbeats were.
 pub fn change_keepalive(book: &mut Book, from: Duration, to: Duration) {
-    for day in book.values_mut().flat_map(BTreeMap::values_mut).filter(|_| from != to) {
+    if from == to {
+        return;
+    }
+    for day in book.values_mut().flat_map(BTreeMap::values_mut) {
         day.worst_ms = day.worst_ms.saturating_sub(ms(from)).saturating_add(ms(to));
     }
 }
 
-/// Adds to the book of a day; days that count no more are forgotten.
+/// Adds an observation to today's entry, and drops expired days.
 pub fn add(book: &mut Book, node: &NodeName, today: Day, observed: Observed) {
     let days = book.entry(node.clone()).or_default();
     let day = days.entry(today).or_default();
     day.worst_ms = day.worst_ms.max(observed.worst_ms);
     day.pulse_ms = day.pulse_ms.max(observed.pulse_ms);
     day.for_s = day.for_s.saturating_add(observed.for_s);
-    // Days to come are of a clock that was wrong; they count as long as days gone by.
+    // Future days come from a wrong clock, and expire at the same distance as past ones.
     days.retain(|day, _| today.abs_diff(*day) < DAYS);
 }
 
-/// What the days that count say of a node.
+/// Summarises the last week for a node.
 pub fn week(book: &Book, node: &NodeName, today: Day) -> Observed {
     let days = book.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
     days.fold(Observed::default(), |sum, (_, day)| Observed {
@@ -63,13 +66,13 @@ pub fn week(book: &Book, node: &NodeName, today: Day) -> Observed {
     })
 }
 
-/// Days since 1970, by the wall clock: a wrong one makes the week longer or shorter, and no verdict earlier than a day of
-/// watching allows.
+/// Returns the days since 1970. A wrong clock changes the length of the week, but cannot shorten the observation time
+/// that fast failure detection requires.
 pub fn today() -> Day {
     wait::wall_ms() / 86_400_000
 }
 
-/// The worst silence of the days that count, in milliseconds, for each node that the file names.
+/// Returns the longest gap of the last week in milliseconds, for each node in the file.
 pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
     let text = String::from_utf8_lossy(bytes);
     let names = text.lines().filter_map(|line| NodeName::new(line.split(' ').next()?).ok());
@@ -82,7 +85,8 @@ pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
         .collect()
 }
 
-/// One line a node and day: name, day, milliseconds, seconds, the longest gap of the pulse if there was one, checksum.
+/// Formats one line per node and day: name, day, longest gap (ms), time observed (s), longest host probe gap (ms) if
+/// any, and checksum.
 pub fn text(book: &Book) -> String {
     let line = |node: &NodeName, (day, seen): (&Day, &Observed)| {
         let pulse = if seen.pulse_ms > 0 { format!(" {}", seen.pulse_ms) } else { String::new() };
@@ -91,7 +95,7 @@ pub fn text(book: &Book) -> String {
     book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
 }
 
-/// Lines of these nodes. One that is damaged makes its node unknown: a worst silence may have stood there.
+/// Parses the entries of these nodes. One damaged line discards everything, because it may have held the longest gap.
 pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> Book {
     let mut book = Book::new();
     for line in String::from_utf8_lossy(bytes).split_terminator('\n').take(nodes.len() * 16) {

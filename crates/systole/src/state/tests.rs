@@ -1,5 +1,5 @@
-//! Every point at which power can go, every call that can fail, and everything a disk may make of it. Run it with
-//! `--nocapture` for the numbers.
+//! Exhaustive crash tests: a power failure at every call, with every possible disk content. `--nocapture` shows the
+//! number of cases.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod faults;
@@ -16,7 +16,7 @@ use systole_core::{Generation, GroupId, Identity, NodeName, Sequence, Uuid};
 
 const OLD: Uuid = Uuid(*b"identity of here");
 const NEW: Uuid = Uuid(*b"0123456789abcdef");
-/// A clock that says nothing: everything must come from the disk.
+/// A clock at zero, so that the generation must come from the disk.
 const NO_CLOCK: u64 = 0;
 
 fn node(name: &str) -> NodeName {
@@ -33,7 +33,7 @@ fn heard(number: u64) -> Peers {
     [(node("beta"), heard(500, number)), (node("gamma"), heard(7, number / 2))].into()
 }
 
-/// A node that ran before in generation 1000 and heard its peers up to `number`.
+/// Returns the disk of a node that ran in generation 1000 and received sequence numbers up to `number`.
 fn lived(number: u64) -> Medium {
     let life = Life { uuid: OLD, generation: Generation(1000) };
     let text = |text: String| text.into_bytes();
@@ -73,8 +73,8 @@ struct Count {
     outcomes: usize,
 }
 
-/// Lets the power go before each call of `act`, and judges everything the disk may be then. The last point is the one
-/// after it has ended. Gives all that the disk may be.
+/// Cuts the power before each call of `act` and after the last. Passes every possible disk content to `judge`, and
+/// returns them all.
 fn every_point(
     before: &Medium,
     count: &mut Count,
@@ -97,7 +97,7 @@ fn every_point(
     all
 }
 
-/// The next start on it: without a complaint, with the identity, and above `above`.
+/// Asserts that a start from this disk has no warnings, keeps the UUID, and gets a generation above `above`.
 fn starts_above(medium: &Medium, above: u64) -> Identity {
     let disk = Model::new(medium, Trouble::Nothing);
     let (identity, warnings) = start(&disk);
@@ -113,7 +113,7 @@ fn a_start_that_loses_power_anywhere_even_twice_is_followed_by_a_good_one() {
     let before = lived(1234);
     let act = |disk: &Model| drop(start(disk));
     let judge = |medium: &Medium, ended: bool| {
-        // Once it has ended it may have spoken in 1001.
+        // After a complete start, the node may have sent heartbeats in generation 1001.
         let identity = starts_above(medium, if ended { 1001 } else { 1000 });
         assert!(identity.generation <= Generation(1002), "old or new: {}", identity.generation.0);
         assert_eq!(identity.known, known(&heard(1234)));
@@ -150,7 +150,7 @@ fn the_first_start_of_a_machine_may_lose_power_anywhere() {
 fn a_running_node_may_lose_power_at_every_write_of_hands() {
     let mut count = Count::default();
     let before = lived(1234);
-    // A peer knew a later life of ours (`Remember`), and more was heard of it (`RememberPeer`).
+    // A peer has raised our generation (`Remember`), and its sequence number has advanced (`RememberPeer`).
     let act = |disk: &Model| drop(run(disk, 2000, 5678));
     let judge = |medium: &Medium, ended: bool| {
         let identity = starts_above(medium, if ended { 2000 } else { 1000 });
@@ -195,7 +195,7 @@ fn power_may_go_while_a_damaged_file_is_mended() {
 #[test]
 fn the_directory_may_vanish_while_power_goes() {
     let mut count = Count::default();
-    // Removed while running: hands writes all of it anew.
+    // The directory was deleted at run time, so all files are rewritten.
     every_point(
         &Medium::new(),
         &mut count,
@@ -212,7 +212,7 @@ fn the_directory_may_vanish_while_power_goes() {
     println!("vanished: {count:?}");
 }
 
-/// The judge is judged: on a disk whose sync does nothing the same order of calls leaves damage behind.
+/// Verifies the test itself: without working syncs, the same calls must leave damage.
 #[test]
 fn without_syncs_the_same_judge_finds_damage() {
     let found = (0..40).any(|point| {

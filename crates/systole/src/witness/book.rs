@@ -1,5 +1,5 @@
-//! The book of one pair on the disk of a witness machine. Without one it gives no right, and the pair goes by its own.
-//! Not here: what stands in it (core), its form (state/rights.rs).
+//! Persists the write grants of one pair on the witness. Without this file the witness issues no grants, and the nodes
+//! rely on their own records.
 
 use crate::machine::draw_life;
 use crate::seldom::Window;
@@ -8,12 +8,13 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use systole_core::{GroupId, Message, NodeName, Witness};
 
-/// How often the log tells of a disk that fails.
+/// The rate limit for logging write failures.
 const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(600));
 
 /// How often the disk is checked for room, while a pair has replicas.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
+/// The file with the write grants of one pair.
 pub struct BookFile {
     store: Store<Directory>,
     name: String,
@@ -23,7 +24,8 @@ pub struct BookFile {
 }
 
 impl BookFile {
-    /// `directory` holds the files of the pair. A book that is lost or damaged is begun anew, with another mark.
+    /// Loads the grants of the pair configured in `directory`. A lost or damaged file is later recreated with a new
+    /// mark.
     pub fn open(state_dir: &Path, directory: &Path, [one, other]: &[NodeName; 2], witness: &mut Witness) -> BookFile {
         let pair = GroupId::of_key(&format!("{} {} {}", directory.display(), one.min(other), one.max(other)));
         let (store, name) = (Store::new(Directory::new(state_dir), Writer::Hands), format!("book.{:08x}", pair.0));
@@ -33,7 +35,8 @@ impl BookFile {
         BookFile { store, name, complaints: Window::default(), checked: None }
     }
 
-    /// Before the message is answered. That holds all pairs up for one write, which only a failure asks for.
+    /// Persists any grant that the message causes, before it is answered. The write blocks all pairs, but is needed
+    /// only after a failure.
     pub fn write_for(&mut self, message: &Message, witness: &mut Witness) {
         if witness.book.is_some() && self.checked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
             (witness.disk_failed, self.checked) = (self.store.has_room().is_err(), Some(Instant::now()));

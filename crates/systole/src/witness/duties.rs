@@ -1,5 +1,5 @@
-//! The files of a witness machine: those of one pair in its directory, and those of further ones in `witness.d/NAME/`.
-//! Not here: what they must hold (systole-config).
+//! Finds and reloads the configurations on a witness: one pair in the configuration directory, and more in
+//! `witness.d/NAME/`.
 
 use crate::machine::surroundings;
 use crate::paths::Paths;
@@ -10,19 +10,20 @@ use systole_config::{Diagnostic, Duty};
 
 const MORE: &str = "witness.d";
 
-/// What the files of a directory say now; nothing once they are gone.
+/// A directory and its new configuration, or `None` if that was removed.
 pub type Change = (PathBuf, Option<Result<Duty, Vec<Diagnostic>>>);
 
-/// Of ha.cf and authkeys: the file, and when it was changed.
+/// The inode and change time of ha.cf and authkeys.
 type Stamp = [Option<(u64, i64, i64)>; 2];
 
+/// Tracks the configuration files of all pairs.
 #[derive(Debug)]
 pub struct Duties {
     directory: PathBuf,
     read: BTreeMap<PathBuf, Stamp>,
 }
 
-/// Is this machine a witness by its files?
+/// Returns true if the configuration makes this host a witness.
 pub fn are_of_this_machine(paths: &Paths) -> bool {
     if paths.nothing_written().is_some() {
         return paths.config().join(MORE).is_dir();
@@ -31,11 +32,12 @@ pub fn are_of_this_machine(paths: &Paths) -> bool {
 }
 
 impl Duties {
+    /// Creates the tracker without reading anything.
     pub fn below(directory: PathBuf) -> Duties {
         Duties { directory, read: BTreeMap::new() }
     }
 
-    /// Since the last call; at the first one, all.
+    /// Returns the configurations that changed since the last call. The first call returns all.
     pub fn changes(&mut self) -> Vec<Change> {
         let more =
             std::fs::read_dir(self.directory.join(MORE)).into_iter().flatten().flatten().map(|entry| entry.path());

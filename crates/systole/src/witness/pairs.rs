@@ -1,5 +1,5 @@
-//! The pairs of a witness machine, and to which of them a frame belongs. Only its key says so, since many call their nodes alike.
-//! Not here: sockets (witness.rs), the vote (core).
+//! Routes each frame to its pair on the witness. Only the key identifies a pair, because many pairs use the same node
+//! names.
 
 use super::book::BookFile;
 use super::duties::Change;
@@ -17,18 +17,19 @@ use systole_core::{Generation, Message, Moment, Witness};
 use systole_sys::wait::{monotonic_ns, wall_ms};
 use systole_wire::{Session, Stamp};
 
-/// After a search in vain, frames of unknown senders are passed over for this multiple of its time. So a flood of them takes a
-/// tenth of the processor, and the known nodes are answered as before.
+/// After a failed search, frames from unknown senders are dropped for this multiple of its duration. A flood then uses
+/// at most a tenth of the CPU, and known nodes are still served.
 const REST: u32 = 9;
-/// How often the log tells of frames that belong to no pair.
+/// The rate limit for logging frames that match no pair.
 const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
 
+/// All pairs that this witness serves.
 #[derive(Default)]
 pub struct Pairs {
     state_dir: PathBuf,
     pairs: BTreeMap<Rc<Path>, Pair>,
     troubles: BTreeMap<Rc<Path>, String>,
-    /// Whose frames came from where.
+    /// Caches the pair for each source address.
     senders: BTreeMap<SocketAddr, Rc<Path>>,
     rests_until: Option<Instant>,
     complaints: Window,
@@ -53,11 +54,12 @@ struct Pair {
 }
 
 impl Pairs {
+    /// Creates an empty set whose write grants are stored in `state_dir`.
     pub fn keeping_in(state_dir: &Path) -> Pairs {
         Pairs { state_dir: state_dir.to_owned(), ..Pairs::default() }
     }
 
-    /// A pair whose files have become wrong goes on by those before.
+    /// Applies configuration changes. A pair whose new configuration is invalid keeps its old one.
     pub fn change(&mut self, changes: Vec<Change>) {
         for (directory, read) in changes {
             let directory: Rc<Path> = directory.into();
@@ -85,7 +87,7 @@ impl Pairs {
             return Err(PairError::SharedKey(twin.to_path_buf()));
         }
         match self.pairs.get_mut(directory) {
-            // Its vote stays.
+            // The members are unchanged, so keep the current vote.
             Some(pair) if (&pair.duty.name, &pair.duty.nodes) == (&duty.name, &duty.nodes) => {
                 pair.session.use_keys(keys);
                 pair.duty = duty;
@@ -106,11 +108,12 @@ impl Pairs {
         Ok(())
     }
 
+    /// Returns the UDP ports of all pairs.
     pub fn ports(&self) -> BTreeSet<u16> {
         self.pairs.values().map(|pair| pair.duty.port).collect()
     }
 
-    /// The answer to a datagram.
+    /// Handles a datagram and returns the response, if any.
     pub fn hear(&mut self, bytes: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
         if let Some(pair) = self.senders.get(&from).and_then(|directory| self.pairs.get_mut(directory))
             && let Ok(message) = pair.read(bytes)
@@ -121,7 +124,7 @@ impl Pairs {
         if self.rests_until.is_some_and(|until| begun < until) {
             return None;
         }
-        // A node that is started again has another port each time.
+        // Bound the cache, because a node gets a new source port at each restart.
         if self.senders.len() > 16 * self.pairs.len() {
             self.senders.clear();
         }
@@ -145,6 +148,7 @@ impl Pairs {
         None
     }
 
+    /// Returns the status of each pair, including those with configuration errors.
     pub fn status(&self) -> Vec<Witnessing> {
         let of = |directory: &Rc<Path>| {
             let pair = self.pairs.get(directory);
@@ -159,11 +163,11 @@ impl Pairs {
     }
 }
 
-/// Another key, or another node.
+/// The frame has another pair's key or node name.
 struct Foreign;
 
 impl Pair {
-    /// Nothing for a short beat whose word is not known here.
+    /// Decodes a frame. Returns `Ok(None)` for an abbreviated heartbeat whose full form has not been received.
     fn read(&mut self, bytes: &[u8]) -> Result<Option<Message>, Foreign> {
         let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|heard| heard.message);
         if message.as_ref().is_some_and(|message| !self.duty.nodes.contains(&message.from)) {

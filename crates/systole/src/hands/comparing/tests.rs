@@ -1,4 +1,4 @@
-//! Two sides of a comparison, with a lossy heart between them.
+//! Tests the exchange between two nodes over a lossy link.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 /// One side: node `me` of alpha and beta with `groups` groups.
 fn side(me: &str, groups: usize) -> (Arc<Comparing>, mpsc::UnboundedReceiver<ToHeart>) {
-    // Nothing is written while nothing has happened.
+    // The directory may vanish, because an empty history writes nothing.
     side_in(tempfile::tempdir().unwrap().path(), me, groups)
 }
 
@@ -26,7 +26,7 @@ fn side_in(dir: &Path, me: &str, groups: usize) -> (Arc<Comparing>, mpsc::Unboun
     (Arc::new(Comparing::new(&begin.configuration, to_heart, history)), said)
 }
 
-/// Carries from one to the other what `passes` lets through.
+/// Forwards the messages that `passes` accepts from one node to the other.
 fn carry(
     mut said: mpsc::UnboundedReceiver<ToHeart>,
     from: &str,
@@ -49,13 +49,16 @@ async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
     carry(of_alpha, "alpha", &beta, |_| true);
     let (reporter, mut reports) = mpsc::unbounded_channel();
     tokio::spawn(crate::hands::clocks::watch(Arc::clone(&alpha), reporter));
-    for (off, expected) in [(3_600_000, "the clock of beta is 1 h ahead of ours"), (0, "Mended")] {
+    for (off, expected) in [(3_600_000, "the clock of beta is 1 h ahead of ours"), (0, "resolved")] {
         let Some(ToHeart::Lines { mut body, .. }) = of_beta.recv().await else { panic!("no answer") };
         if let Body::Lines { text, .. } = &mut body {
             *text = (text.parse::<u64>().unwrap() + off).to_string();
         }
         alpha.heard(NodeName::new("beta").unwrap(), body);
-        let said = format!("{:?}", reports.recv().await);
+        let said = match reports.recv().await {
+            Some(crate::hands::work::Report::Mended(_)) => "resolved".to_owned(),
+            other => format!("{other:?}"),
+        };
         assert!(said.contains(expected), "{said}");
     }
 }
@@ -93,7 +96,7 @@ async fn lines_of_many_parts_come_over_a_lossy_network() {
 async fn who_does_not_answer_is_said_so_and_what_nobody_asked_for_is_not_heeded() {
     let ((alpha, of_alpha), (beta, _of_beta)) = (side("alpha", 1), side("beta", 1));
     carry(of_alpha, "alpha", &beta, |_| true);
-    // Answers to older questions, said again.
+    // A replayed response to an earlier request.
     let recorded = Body::Lines { number: 7, part: 0, parts: 1, text: "[\"evil\"]".into() };
     let asked = alpha.ask_all();
     alpha.heard(NodeName::new("beta").unwrap(), recorded);
@@ -116,7 +119,7 @@ async fn answers_are_counted() {
     assert_eq!(ask(10), 0);
     tokio::time::advance(ANSWERS.1).await;
     assert_eq!(ask(10), 10);
-    // Parts that are not there have no answer.
+    // A request for a part that does not exist is ignored.
     beta.heard(alpha.clone(), Body::AskLines { number: 1, part: 99 });
     assert!(said.try_recv().is_err());
 }
@@ -155,7 +158,7 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     alpha.history.close(Duration::from_secs(10));
     beta.history.close(Duration::from_secs(10));
 
-    // What was before a power cut is there after it.
+    // The history survives a restart.
     let (again, _said) = side_in(&places[1], "beta", 1);
     assert_eq!(again.history.story().entries, entries("beta"));
 }

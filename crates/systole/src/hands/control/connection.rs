@@ -1,5 +1,4 @@
-//! One connection of the control socket: line in, question to heart, answer out; every wait has an end.
-//! Not here: who may connect (socket), how many (control).
+//! Serves one connection of the control socket.
 
 use super::Beside;
 use crate::hands::asks::{Known, Request};
@@ -16,9 +15,9 @@ use tokio::net::unix::{OwnedWriteHalf, UCred};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::{oneshot, watch};
 
-/// A heart that does not answer a status within this time is shown by its last one.
+/// If the heart process does not respond within this time, the cached status is returned.
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
-/// A client that says nothing, or does not take its answer, for this long is dropped.
+/// A client that neither sends nor reads for this long is disconnected.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, thiserror::Error)]
@@ -28,7 +27,7 @@ struct UnknownNodeError {
     known: String,
 }
 
-/// What every connection needs.
+/// The state that all connections share.
 #[derive(Debug, Clone)]
 pub struct Desk {
     requests: Sender<Request>,
@@ -38,23 +37,24 @@ pub struct Desk {
 }
 
 impl Desk {
+    /// Creates a context with the default timeout.
     pub fn new(requests: Sender<Request>, known: watch::Receiver<Known>) -> Desk {
         Desk { requests, known, patience: PATIENCE, beside: Beside::nothing() }
     }
 
-    /// Tells these with each status.
+    /// Sets the context that responses draw on.
     pub fn with(self, beside: Beside) -> Desk {
         Desk { beside, ..self }
     }
 
-    /// A status with what hands knows beside it, and with the protection level if that is wanted.
+    /// Adds the findings of the hands process to a status, and the protection level if requested.
     fn told(&self, mut reply: Reply, with_level: bool) -> Told {
         let Answer::Status(status) = &mut reply.answer else { return Told::alone(reply) };
         status.safeguards.extend(self.beside.fences.checks());
         status.safeguards.extend(self.beside.readiness.iter().flat_map(|readiness| readiness.checks()));
         let found = self.beside.found.borrow().told();
         let fences = self.beside.fences.told();
-        let safeguards = self.beside.safeguards.as_ref().filter(|_| with_level);
+        let safeguards = if with_level { self.beside.safeguards.as_ref() } else { None };
         let level =
             safeguards.and_then(|safeguards| ProtectionLevel::of(safeguards, Faults::of(status, &found, &fences)));
         let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
@@ -63,7 +63,7 @@ impl Desk {
         Told { protection, services, found, fences, level, version, ..Told::alone(reply) }
     }
 
-    /// A group by its key, however it was called, and a node by its whole name.
+    /// Resolves the group names in a request to keys, and a short node name to the full one.
     ///
     /// # Errors
     /// There is no such node.
@@ -88,6 +88,7 @@ impl Desk {
         Ok(ask)
     }
 
+    /// Sets the client timeout.
     #[cfg(test)]
     pub fn impatient(self, patience: Duration) -> Desk {
         Desk { patience, ..self }
@@ -97,7 +98,7 @@ impl Desk {
 /// Serves one client until it leaves.
 ///
 /// # Errors
-/// The connection failed, or the client was too slow or said too much.
+/// Fails if the connection breaks or the client times out.
 pub async fn serve(stream: UnixStream, desk: Desk) -> io::Result<()> {
     let peer = stream.peer_cred()?;
     let (reading, mut writing) = stream.into_split();
@@ -122,12 +123,12 @@ pub async fn serve(stream: UnixStream, desk: Desk) -> io::Result<()> {
     }
 }
 
-/// The mode of the socket has let the client in. It is root, the daemon's own user, or a reader.
+/// Returns whether the client may make changes. The socket's mode also admits read-only users.
 fn may_act(peer: &UCred) -> bool {
     peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw()
 }
 
-/// `None` when the client went away before the answer came.
+/// Handles one request. Returns `None` if the client disconnects first.
 async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWriteHalf) -> Option<Told> {
     let done = |said: &str| Told::alone(Reply { age_ms: 0, answer: Answer::Done { said: said.into() } });
     let refuse = |why| Told::alone(refused(why));
@@ -170,7 +171,7 @@ async fn answer(question: Question, peer: &UCred, desk: &Desk, client: &OwnedWri
     })
 }
 
-/// The answer of heart; `None` when the client went away before it came.
+/// Forwards a request to the heart process. Returns `None` if the client disconnects first.
 async fn reply(ask: Ask, peer: &UCred, desk: &Desk, client: &OwnedWriteHalf) -> Option<Reply> {
     let pid = peer.pid().map_or_else(String::new, |pid| format!(", process {pid}"));
     let who = format!("user {}{pid}", peer.uid());
@@ -190,7 +191,7 @@ async fn status_within(answer: oneshot::Receiver<Answer>, desk: &Desk) -> Reply 
                 let age_ms = ms(at.elapsed());
                 Reply { age_ms, answer: Answer::Status(status.clone()) }
             }
-            // Not age 0: the client can tell this silence from a refusal that heart gave.
+            // A non-zero age lets the client distinguish this timeout from a refusal.
             None => {
                 let why = "the main process of systoled does not answer; see its log".into();
                 Reply { age_ms: ms(STATUS_WITHIN), ..refused(why) }
@@ -199,7 +200,7 @@ async fn status_within(answer: oneshot::Receiver<Answer>, desk: &Desk) -> Reply 
     }
 }
 
-/// Waits as long as the work takes and the client stays.
+/// Waits for an action to finish, for as long as the client stays connected.
 async fn done(mut answer: oneshot::Receiver<Answer>, client: &OwnedWriteHalf) -> Option<Reply> {
     loop {
         match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {

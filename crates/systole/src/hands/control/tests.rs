@@ -1,4 +1,4 @@
-//! The control socket as clients meet it: a real socket, a scripted main loop.
+//! Tests the control socket with a real socket and a scripted main loop.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::Beside;
@@ -133,7 +133,7 @@ async fn one_connection_too_many_is_told_so_and_a_free_place_is_used_again() {
     let mut late = connect(&server.path).await;
     assert!(refusal(answer(&mut late).await).contains("64 connections"));
     drop(open.pop());
-    // The place is free when the server has noticed: ask until somebody is let in.
+    // The slot is free only once the server notices the disconnect, so retry until a client is accepted.
     loop {
         let mut client = connect(&server.path).await;
         // A connection that is turned away may already be closed.
@@ -203,7 +203,7 @@ async fn readers_group_opens_the_socket_and_its_absence_closes_it() {
     assert_eq!(std::fs::metadata(&closed).unwrap().permissions().mode() & 0o777, 0o600);
     let table = std::fs::read_to_string("/etc/group").unwrap();
     let own = rustix::process::getegid().as_raw().to_string();
-    // The own group may always be given; its name stands in the table.
+    // A process may always assign its own group to a file.
     let name = table.lines().find(|l| l.split(':').nth(2) == Some(&own)).and_then(|l| l.split(':').next()).unwrap();
     let open = dir.path().join("open");
     let _kept_too = socket::bind(&open, name).await.unwrap();

@@ -1,5 +1,4 @@
 //! Parses the output of a replica script: `key: value` lines, and the last line of `fit`.
-//! Not here: running the script (verbs.rs).
 
 use crate::text::clean;
 use systole_core::GroupId;
@@ -7,7 +6,7 @@ use systole_core::replication::{DetailKind, LogPosition, ReplicaDetail, ReplicaF
 use systole_core::right::Fit;
 
 const TEXT_MAX: usize = 400;
-/// The most details of one kind, and the most places of data that were set aside.
+/// The limit on details of one kind, and on locations of diverged data.
 const LINES_MAX: usize = 8;
 /// The rest of a longer line of progress is dropped.
 const LINE_BYTES: usize = 1024;
@@ -16,14 +15,14 @@ const LINE_BYTES: usize = 1024;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ScriptAnswer {
     pub(super) facts: ReplicaFacts,
-    /// Where data were set aside.
+    /// The locations where diverged data was set aside.
     pub(super) aside: Vec<String>,
     /// All other lines.
     pub(super) rest: String,
 }
 
 impl ScriptAnswer {
-    /// `reports`: the script speaks protocol 2. Otherwise only `aside` is a key.
+    /// Parses the output. `reports` is true for protocol 2; otherwise only the key `aside` is recognised.
     pub(super) fn parse(output: &str, reports: bool) -> ScriptAnswer {
         let mut answer = ScriptAnswer::default();
         for line in output.lines() {

@@ -1,5 +1,5 @@
-//! One steer carried out: its verb until that succeeds, then `fit` again and again; `rejoin` whenever a follower does not follow.
-//! Not here: when a course ends (copy.rs).
+//! The control loop for one requested replica role. It retries the role's verb until that succeeds, then polls `fit`,
+//! and runs `rejoin` whenever a replica is not replicating.
 
 use super::verbs::{VerbError, Verbs};
 use crate::bridge::Level;
@@ -18,7 +18,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// Between the beginnings of two `fit`: at first, while the copies find each other, and later.
+/// The polling interval of `fit` while the replicas first connect. `PERIOD` applies after `QUICK_FOR`.
 const QUICK: Duration = Duration::from_millis(200);
 const QUICK_FOR: Duration = Duration::from_secs(3);
 const PERIOD: Duration = Duration::from_secs(1);
@@ -26,7 +26,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A rejoin logs its step after this time, and again whenever its duration has doubled.
 const STEP_LOG_FIRST: Duration = Duration::from_secs(5);
-/// People are told of a verb that has failed so often in a row. The other machine may just be starting.
+/// A verb becomes a finding after this many consecutive failures. Fewer are normal while the peer starts.
 const FAILURES: u32 = 5;
 
 #[derive(Debug, Clone)]
@@ -35,21 +35,21 @@ pub(super) struct Course {
     pub(super) key: String,
     /// The display name of the group.
     pub(super) label: String,
-    /// Each with whether it is the writer.
+    /// The scripts, each with a flag that is true on the primary.
     pub(super) scripts: Vec<(Verbs, bool)>,
     pub(super) steer: Steer,
     pub(super) turn: Turn,
     /// Notified when a verb fails on the primary.
     pub(super) verb_failed: Arc<Notify>,
-    /// The places of data that were set aside and still exist, each with the word of its script.
+    /// The diverged data that still exists, as pairs of resource and location.
     pub(super) aside: Locked<BTreeSet<(String, String)>>,
     pub(super) reports: UnboundedSender<Report>,
 }
 
-/// What a course remembers from one round to the next.
+/// The state that the loop carries from one round to the next.
 #[derive(Debug, Default)]
 struct Progress {
-    /// The verb of the steer has succeeded.
+    /// True once the verb for the requested role has succeeded.
     switched: bool,
     /// The last report to heart.
     sent: Option<Sight>,
@@ -113,7 +113,8 @@ impl Course {
         }
     }
 
-    /// The worst fit of all. The outer error is that of a verb, the inner one that of `fit`.
+    /// Runs one round and returns the worst sync state of all scripts. The inner error is from `fit`, the outer from
+    /// any other verb.
     async fn round(&self, progress: &mut Progress) -> Result<Result<Fit, String>, Failed<'_>> {
         let verb = match self.steer.role {
             _ if progress.switched => None,
@@ -132,7 +133,7 @@ impl Course {
         let mut worst = Ok(Fit::Complete);
         for (script, writes) in &self.scripts {
             let (mut fit, mut answer) = script.fit(known, &self.turn).await;
-            // The first replica of a group that reports on its data stands for all of them in a comparison.
+            // The first replica that reports on its data represents the group when the nodes compare their data.
             if progress.facts.data == Default::default() {
                 progress.facts.data = answer.facts.data;
             }
@@ -151,7 +152,9 @@ impl Course {
                 progress.facts.details.push(self.detail_of(error));
             }
             // The finding is local. As the first note, this also reaches the primary, whose data lack those writes.
-            if let Some(place) = answer.aside.last().filter(|_| script.reports) {
+            if let Some(place) = answer.aside.last()
+                && script.reports
+            {
                 let text = format!("writes that the primary lacks were set aside in {place}");
                 progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
             }
@@ -200,7 +203,7 @@ impl Course {
         self.report(Report::Found(Finding { group: Some(self.key.clone()), ..finding }));
     }
 
-    /// That stays a finding until a person has removed it.
+    /// Reports diverged data as a finding until an operator deletes it.
     fn set_aside(&self, script: &Verbs, place: String) {
         let entry = (script.word.clone(), place);
         if !self.aside.lock().insert(entry.clone()) {
@@ -238,7 +241,7 @@ impl Course {
     }
 
     fn report(&self, report: Report) {
-        // After the main loop has gone there is nobody to tell.
+        // The channel closes when the main loop exits.
         let _ = self.reports.send(report);
     }
 }

@@ -1,5 +1,4 @@
-//! The verbs that a copy script knows beside `start`, `stop` and `status`: how each is called, and what its answer means.
-//! Not here: when (course.rs).
+//! Calls the verbs that a replica script has in addition to `start`, `stop` and `status`.
 
 use super::answer::{ScriptAnswer, StepReader};
 use crate::hands::agent::capture::Capture;
@@ -13,9 +12,9 @@ use systole_config::{Configuration, Group, Medium};
 use systole_core::right::Fit;
 use tokio::sync::watch;
 
-/// `fit` may wait for ten seconds for its answer to change.
+/// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.
 const WITHIN: Duration = Duration::from_secs(30);
-/// A first copy of a large disk takes days.
+/// The timeout of `rejoin`. The initial sync of a large disk takes days.
 const REJOIN_WITHIN: Duration = Duration::from_secs(30 * 86_400);
 
 /// Why a verb has no result.
@@ -32,12 +31,12 @@ pub(super) enum VerbError {
 /// The result of a verb, and its output. A verb that fails can still report facts.
 pub(super) type Outcome<T> = (Result<T, VerbError>, ScriptAnswer);
 
-/// One copy script with its arguments.
+/// One replica script with its arguments.
 #[derive(Debug, Clone)]
 pub struct Verbs {
-    /// As written in haresources.
+    /// The resource as written in haresources.
     pub word: String,
-    /// Its group uses protocol 2.
+    /// True if the group uses protocol 2.
     pub(super) reports: bool,
     pub path: PathBuf,
     arguments: Vec<String>,
@@ -45,6 +44,7 @@ pub struct Verbs {
 }
 
 impl Verbs {
+    /// Returns the replica scripts of a group.
     pub fn of<'a>(group: &'a Group, configuration: &'a Configuration) -> impl Iterator<Item = Verbs> + 'a {
         group.resources.iter().filter_map(move |resource| {
             // Scripts run in `/`, and `--config-dir` may be relative.
@@ -71,11 +71,12 @@ impl Verbs {
         })
     }
 
-    /// For the log.
+    /// Returns the command line, for the log.
     pub fn command(&self, verb: &str) -> String {
         [&[self.path.display().to_string()], &self.arguments[..], &[verb.to_owned()]].concat().join(" ")
     }
 
+    /// Prepares the call of a verb. `more` is an extra environment variable.
     pub fn call(&self, verb: &str, more: Option<(&str, &str)>, deadline: Duration) -> Call {
         let arguments = self.arguments.iter().map(Into::into).chain([verb.into()]).collect();
         let environment = self.environment.with(more.map(|(name, value)| (name.into(), value.into()))).pairs().to_vec();
@@ -112,7 +113,7 @@ impl Verbs {
         self.run(verb, None, WITHIN, turn, None).await.0
     }
 
-    /// `known`: the last answer was `complete`, and the script may wait for another one.
+    /// Queries the sync state. If `known`, the last result was `complete` and the script may block until that changes.
     pub(super) async fn fit(&self, known: bool, turn: &Turn) -> Outcome<Fit> {
         let (result, answer) = self.run("fit", known.then_some(("HA_FIT", "complete")), WITHIN, turn, None).await;
         let unclear = || VerbError::Unclear(clean(answer.last_line(), 100));

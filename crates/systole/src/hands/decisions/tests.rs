@@ -1,4 +1,4 @@
-//! What is kept of decisions, and for how long.
+//! Tests which decisions are kept, and for how long.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -49,7 +49,7 @@ async fn only_the_last_decisions_are_kept_and_a_release_waits_for_no_answer() {
         tell(&decisions, GroupChange::Releasing, &count.to_string());
         tell(&decisions, GroupChange::Released, "");
     }
-    // A warm service is watched where the group is not.
+    // A warm service is also monitored on the standby.
     decisions.reached(GROUP, Stage::answered("apache2".into()));
     let records = records(&decisions);
     assert_eq!((records.len(), records[0].why.as_str()), (KEPT, "3"));

@@ -1,5 +1,4 @@
-//! An agent of fence-agents: `name=value` lines on its standard input, the answer in its exit code.
-//! Not here: running it (program.rs).
+//! Drives an agent from fence-agents, which reads `name=value` lines on standard input and responds with its exit code.
 
 use super::FenceError;
 use super::program::run;
@@ -10,6 +9,7 @@ use std::process::ExitStatus;
 use systole_config::fence::{Value, is_secret};
 use systole_core::NodeName;
 
+/// A fence agent with its input.
 pub struct Agent {
     program: PathBuf,
     lines: String,
@@ -17,6 +17,7 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// Prepares the agent's input, reading any secret files.
     pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, FenceError> {
         // To the agent for Proxmox, `nodename` is the hypervisor and not the machine to switch off.
         let mut lines = if program.ends_with("fence_pve") { String::new() } else { format!("nodename={node}\n") };
@@ -26,7 +27,7 @@ impl Agent {
             if name == "method" && value.eq_ignore_ascii_case("cycle") {
                 continue;
             }
-            // An agent repeats a line that it does not know, and that may be a misspelt `password`.
+            // An agent echoes unknown lines, and one of them may be a misspelt `password`.
             secrets.add(&format!("{name}={value}"), &format!("{name}=***"));
             if is_secret(name) {
                 secrets.add(&value, "***");
@@ -36,10 +37,10 @@ impl Agent {
         Ok(Agent { program, lines, secrets })
     }
 
-    /// `status` and not `monitor`, which does not look at the plug of this node.
+    /// Queries the power state with `status`, because `monitor` does not check the node's plug.
     pub async fn look(&self) -> Result<Power, FenceError> {
         let (status, output) = self.call("status").await?;
-        // A shell or Python that stumbles ends with 2, too, and says something else.
+        // A failing shell or Python also exits with 2, but prints something else.
         let is_off = output.trim().is_empty() || output.to_ascii_lowercase().contains("status: off");
         match status.code() {
             Some(0) => Ok(Power::On),
@@ -48,13 +49,14 @@ impl Agent {
         }
     }
 
-    /// Agents verify by themselves, but some say yes to anything.
+    /// Powers the node off and verifies that, because some agents always report success.
     pub async fn off(&self) -> Result<(), FenceError> {
         self.switch("off").await?;
         self.look().await?.is_off()
     }
 
-    /// An agent without `reboot` cuts the node from its disk or its network. The node still runs, and must stay cut off.
+    /// Powers the node on. An agent without `reboot` only isolates the node from its disk or network; such a node is
+    /// still running and must stay isolated.
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         if !self.call("metadata").await?.1.replace('\'', "\"").contains("name=\"reboot\"") {
             return Ok(

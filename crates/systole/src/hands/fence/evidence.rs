@@ -1,5 +1,4 @@
-//! The evidence for one device: its status requests, and its last switching test.
-//! Not here: sending the requests (keeper.rs), reading the results of the tests (switch_tests.rs).
+//! Tracks the health of one fence device, from its status requests and its last `systole fence test`.
 
 use super::switch::{FOREIGN, Power, Switch};
 use crate::hands::work::Report;
@@ -9,26 +8,28 @@ use systole_core::NodeName;
 use systole_core::readiness::{Check, FencePoll, SwitchTest};
 use tokio::time::Instant;
 
+/// The health of one fence device.
 #[derive(Debug)]
 pub struct Evidence {
-    /// Its `fails` is the failure of the status requests alone.
+    /// The reported state. Its `fails` field covers only status requests.
     known: Fencing,
     good: Option<Instant>,
     /// The start of the first status request that has failed since the last good one.
     pub failing_since: Option<Instant>,
-    /// Its "off" is not believed until it has said "on".
+    /// The device reported a live node as off, so "off" is not trusted until it reports "on".
     pub lies: bool,
-    /// It does not know this node, and another one does: `stonith_host *` names the devices of all nodes.
+    /// The device does not control this node, but another one does. `stonith_host *` lists the devices of all nodes.
     pub spare: bool,
     pub switch_test: SwitchTest,
     attempt: Attempt,
-    /// Why it has not switched the node off, although it answered.
+    /// Why the device failed to power the node off although it responded.
     pub refusal: Option<String>,
     /// `refusal` has changed, and is not on disk yet.
     pub refusal_unsaved: bool,
 }
 
-/// The last attempt to switch the node off. Only a good answer between two failures tells a refusal from a device without power.
+/// The last attempt to power the node off. Only a good response between two failures distinguishes a refusal from a
+/// dead device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Attempt {
     NotFailed,
@@ -40,7 +41,7 @@ enum Attempt {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Poll {
     Answered(Power),
-    /// It has reported "off" while the node was heard.
+    /// The device reported "off" while the node was sending heartbeats.
     Lied,
     Failed {
         why: String,
@@ -49,7 +50,7 @@ pub enum Poll {
 }
 
 impl Evidence {
-    /// `number` is its place among the devices of the node, from 1.
+    /// Creates the state for a device. `number` is its position among the node's devices, from 1.
     pub fn new(node: &NodeName, number: usize, switch: &Switch) -> Evidence {
         let (device, pretends) = (switch.to_string(), switch.pretends());
         let known =
@@ -67,11 +68,13 @@ impl Evidence {
         }
     }
 
+    /// Returns the status, or `None` if the device is for another node.
     pub fn told(&self) -> Option<Fencing> {
         let (tested_ms, switched) = (self.good.map(|at| ms(at.elapsed())), self.switch_test.is_passed());
         (!self.spare).then(|| Fencing { tested_ms, switched, fails: self.failure(), ..self.known.clone() })
     }
 
+    /// Returns the readiness check, or `None` if the device is for another node.
     pub fn check(&self) -> Option<Check> {
         let Fencing { node, tested_ms, fails, .. } = self.told()?;
         let poll = match (fails, tested_ms) {
@@ -82,7 +85,7 @@ impl Evidence {
         Some(Check::of_fence(self.about().identifier(), &node, &self.switch_test, poll))
     }
 
-    /// The finding about this device, or its end.
+    /// Returns the finding about this device, or its resolution.
     pub fn report(&self) -> Report {
         let (about, Fencing { node, device, .. }) = (self.about(), &self.known);
         let Some(why) = self.failure() else { return Report::Mended(about) };
@@ -103,7 +106,7 @@ impl Evidence {
             Poll::Lied => {
                 (self.lies, self.good, self.known.fails) = (true, None, Some(super::FenceError::FalseOff.to_string()))
             }
-            // A node that is off proves nothing about a device that says so.
+            // A node that really is off does not restore trust in the device.
             Poll::Answered(Power::Off) if self.lies => {}
             Poll::Answered(power) => {
                 (self.failing_since, self.lies, self.known.fails) = (None, false, None);
@@ -126,11 +129,12 @@ impl Evidence {
         self.known.fails.get_or_insert_with(|| format!("no response within {}", span(ms(since.elapsed()))));
     }
 
+    /// Returns true if the last status request got a credible response.
     pub fn answers(&self) -> bool {
         self.failing_since.is_none() && !self.lies
     }
 
-    /// A single failure is not reported: one lost packet wakes nobody.
+    /// Records a failure. The first one is not reported, so that one lost packet raises no alarm.
     fn record_failure(&mut self, why: String, begun: Instant) {
         if !self.answers() {
             self.known.fails = Some(why);

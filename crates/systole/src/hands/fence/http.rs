@@ -1,5 +1,4 @@
-//! The kind `http`: one request switches, another one reads the state. Only the state counts.
-//! Not here: running curl (curl.rs).
+//! The `http` fence device. One request switches the power and another reads the state. Only the state proves success.
 
 use super::FenceError;
 use super::secrets::Secrets;
@@ -10,12 +9,12 @@ use systole_config::Hook;
 use systole_config::fence::{Http, Switch, Trust, Value, is_header};
 use tokio::time::{Instant, sleep};
 
-/// Bytes of an answer that are searched for the word.
+/// The bytes of a response that are searched for the expected text.
 const ANSWER: u64 = 256 * 1024;
-/// Between two looks at the state. It doubles: a relay is fast, and a cloud counts requests.
+/// The first and the longest polling interval. It doubles, because relays are fast but cloud APIs have rate limits.
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
-/// The requests, as options of curl.
+/// An HTTP device, with its requests as curl options.
 pub struct Server {
     off: String,
     on: Option<String>,
@@ -27,6 +26,7 @@ pub struct Server {
 }
 
 impl Server {
+    /// Prepares the requests, reading any secret files.
     pub fn new(http: &Http, deadline: Duration) -> Result<Server, FenceError> {
         let mut secrets = Secrets::default();
         let common = common(http, &mut secrets)?;
@@ -48,6 +48,7 @@ impl Server {
         Ok(Server { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
     }
 
+    /// Queries the power state.
     pub async fn look(&self) -> Result<Power, FenceError> {
         let answer = self.call("is", &self.is).await??;
         match (holds(&answer, &self.expect), self.expect_on.as_deref().map(|word| holds(&answer, word))) {
@@ -58,19 +59,21 @@ impl Server {
         }
     }
 
+    /// Powers the node off and waits for the device to confirm it.
     pub async fn off(&self) -> Result<(), FenceError> {
         self.switch("off", &self.off, Power::Off).await
     }
 
+    /// Powers the node on, if `on=` is configured.
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         let Some(on) = &self.on else { return Ok("stays off, because its fence line has no `on=`") };
         self.switch("on", on, Power::On).await.map(|()| ON_AGAIN)
     }
 
     async fn switch(&self, name: &'static str, request: &str, wanted: Power) -> Result<(), FenceError> {
-        // A little before the deadline, to say what was wrong.
+        // Give up before the deadline, so that the error is more specific than a timeout.
         let (end, mut pause) = (Instant::now() + self.deadline.mul_f32(0.8), PAUSES[0]);
-        // A cloud refuses to stop what is stopped.
+        // Check the state even after a refusal: cloud APIs refuse to stop a stopped instance.
         let refused = self.call(name, request).await?.err();
         loop {
             let why = match self.look().await {
@@ -87,7 +90,8 @@ impl Server {
         }
     }
 
-    /// The outer error: no answer; the inner one: a refusal, whose text may repeat a secret. A redirect is not followed.
+    /// Sends a request without following redirects. The outer error means no response. The inner one is an HTTP error,
+    /// whose body is dropped because it may echo a secret.
     async fn call(&self, name: &'static str, options: &str) -> Result<Result<String, FenceError>, FenceError> {
         let options = format!("{options}connect-timeout = 5\n");
         let response = Curl::new(std::env::vars_os()).request(&options, ANSWER).await.map_err(|error| {
@@ -113,12 +117,12 @@ fn url(name: &'static str, value: &Value, secrets: &mut Secrets) -> Result<Strin
     Ok(option("url", &url))
 }
 
-/// What all its requests have.
+/// Returns the curl options that all requests share.
 fn common(http: &Http, secrets: &mut Secrets) -> Result<String, FenceError> {
     let mut options = match &http.trust {
         Trust::System => String::new(),
         Trust::Authority(path) => option("cacert", &path.to_string_lossy()),
-        // The key is checked all the same.
+        // curl checks the pinned key even with `insecure`.
         Trust::Pin(pin) => option("pinnedpubkey", pin) + "insecure\n",
         Trust::Any => "insecure\n".to_owned(),
     };
@@ -136,7 +140,7 @@ fn common(http: &Http, secrets: &mut Secrets) -> Result<String, FenceError> {
     Ok(options)
 }
 
-/// As whole words, whatever their case and the blanks between them: `off` is not in `power_off_delay` or `offline`.
+/// Searches for whole words, ignoring case and whitespace: `off` matches neither `power_off_delay` nor `offline`.
 fn holds(answer: &str, expected: &str) -> bool {
     let (answer, expected) = (pieces(answer), pieces(expected));
     !expected.is_empty() && answer.windows(expected.len()).any(|there| there == expected)

@@ -1,5 +1,5 @@
-//! The devices of one node: tried in order when heart asks, switched on again afterwards, and tested while nobody asks.
-//! Not here: how one of them is called (switch.rs).
+//! Manages the fence devices of one peer: tries them in order, powers the peer on again afterwards, and polls them
+//! while idle.
 
 use super::evidence::{Evidence, Poll};
 use super::switch::{Power, REST, Switch};
@@ -25,26 +25,29 @@ const LONGEST_RETRY: Duration = Duration::from_secs(300);
 /// A pause is at least this many times as long as the request before it, so that a slow agent or board is not kept busy.
 const IDLE_FACTOR: u32 = 5;
 
+/// The polling intervals and delays of a fence task.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Between two good tests.
+    /// The interval between successful polls.
     pub every: Duration,
-    /// After the first test that was not good. It doubles, because some boards lock a user out who keeps failing.
+    /// The delay after the first failed poll. It doubles, because some BMCs lock out a user after repeated failures.
     pub again: Duration,
     /// The least time after which a device without a good answer is reported. With `every` it stays below two deadtimes.
     pub overdue: Duration,
-    /// Until a node that lives was surely heard again.
+    /// The time within which a live node is certain to send a heartbeat.
     pub beat: Duration,
     pub rest: Duration,
 }
 
 impl Pace {
+    /// Derives the intervals from `keepalive` and `deadtime`.
     pub fn of(timing: &Timing) -> Pace {
         let (every, beat) = (timing.deadtime().max(SHORTEST_PAUSE), 2 * timing.keepalive() + Duration::from_secs(1));
         Pace { every, again: (every / 2).min(Duration::from_secs(3)), overdue: every * 3 / 4, beat, rest: REST }
     }
 }
 
+/// The task that owns the fence devices of one peer.
 #[derive(Debug)]
 pub struct Keeper {
     node: NodeName,
@@ -52,13 +55,14 @@ pub struct Keeper {
     asker: Sender<Request>,
     reports: UnboundedSender<Report>,
     pace: Pace,
-    /// Devices that were told to switch off. One that was too slow for its deadline may have done it later.
+    /// The devices that were sent an off request. One that timed out may still have executed it.
     shot: Vec<usize>,
-    /// When those switch on again.
+    /// When to power those devices on again.
     on_at: Option<Instant>,
 }
 
 impl Keeper {
+    /// Creates the task. `devices` are tried in the given order.
     pub fn new(
         node: &NodeName,
         devices: Vec<(Switch, Locked<Evidence>)>,
@@ -69,7 +73,7 @@ impl Keeper {
         Keeper { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
     }
 
-    /// A question ends a test that is under way: many devices serve one caller at a time.
+    /// Serves fence requests. A request cancels a running poll, because many devices accept only one client at a time.
     pub async fn serve(mut self, switch_tests: SwitchTests, mut questions: Receiver<bool>) {
         // A state directory that hangs must not prevent fencing.
         let _ = timeout(STATUS_WITHIN, switch_tests.refresh()).await;
@@ -115,11 +119,11 @@ impl Keeper {
         configured.unwrap_or_else(|| self.pace.every.max(took * IDLE_FACTOR))
     }
 
-    /// The first device that proves it is enough.
+    /// Tries the devices in order until one confirms that the node is off.
     async fn is_off(&mut self, shoot: bool) -> Result<(), FenceError> {
         let (mut whys, begun) = (Vec::new(), Instant::now());
         for at in 0..self.devices.len() {
-            // The devices before it may have taken a minute.
+            // The node may have recovered, since the previous devices may have taken a minute.
             if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
                 whys.push("the node is sending heartbeats again, so no other device was tried".to_owned());
                 break;
@@ -162,7 +166,7 @@ impl Keeper {
         Err(FenceError::AllFailed(whys))
     }
 
-    /// The last one first: a board has no power before its plug has.
+    /// Powers on in reverse order, because a BMC has no power until its plug is on.
     async fn switch_on(&mut self) {
         self.on_at = None;
         for at in std::mem::take(&mut self.shot).into_iter().rev() {
@@ -177,7 +181,7 @@ impl Keeper {
         }
     }
 
-    /// Switches nothing. Gives the time that the requests took, if all devices are good.
+    /// Polls all devices without switching. Returns the total duration if all are healthy.
     async fn test(&self, overdue: Duration) -> Option<Duration> {
         let (mut polls, mut took) = (Vec::new(), Duration::ZERO);
         for (switch, evidence) in &self.devices {
@@ -216,7 +220,7 @@ impl Keeper {
         request.await
     }
 
-    /// A beat between two answers "off".
+    /// Returns true if a heartbeat arrives between two "off" responses from the device.
     async fn lies(&self, switch: &Switch) -> bool {
         sleep(self.pace.beat).await;
         let from = Instant::now();
@@ -236,7 +240,7 @@ impl Keeper {
     }
 
     fn report(&self, report: Report) {
-        // A closed queue means that hands ends.
+        // The channel closes when the process exits.
         let _ = self.reports.send(report);
     }
 }

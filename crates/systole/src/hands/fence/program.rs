@@ -1,5 +1,5 @@
-//! Runs an agent or `stonith` without a shell. Its secrets go through a pipe, because everybody can read a command line.
-//! Not here: deadlines (switch.rs); programs of resources, which get no input and may leave a daemon (agent/process.rs).
+//! Runs a fence agent or `stonith` without a shell. Secrets go through a pipe, because any user can read a command
+//! line.
 
 use super::FenceError;
 use crate::hands::agent::capture::Capture;
@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe::Receiver;
 use tokio::process::{Child, Command};
 
-/// An ipmitool that was left behind could switch a node off long after it was given up.
+/// Kills a process tree on drop. An orphaned ipmitool could otherwise power a node off long after the timeout.
 struct Family(Child);
 
 impl Drop for Family {
@@ -25,7 +25,7 @@ impl Drop for Family {
     }
 }
 
-/// Its exit, and all that it printed. Dropping the future kills it and its descendants.
+/// Runs a program and returns its exit status and output. Dropping the future kills it and its descendants.
 pub async fn run(program: &Path, arguments: &[&str], input: &str) -> Result<(ExitStatus, String), FenceError> {
     attend(program, arguments, input)
         .await
@@ -41,11 +41,11 @@ async fn attend(program: &Path, arguments: &[&str], input: &str) -> io::Result<(
     let mut family = Family(command.stdin(Stdio::piped()).stdout(write.try_clone()?).stderr(write).spawn()?);
     drop(command);
     if let Some(mut stdin) = family.0.stdin.take() {
-        // If it ends without reading, its own message says why.
+        // If the program exits without reading, its own message explains why.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     let (mut output, mut buffer, mut open) = (Capture::default(), vec![0; 64 * 1024], true);
-    // Its end counts, not that of its output: an ssh that it left may hold the pipe for ever.
+    // Wait for the exit, not for end of file: a leftover ssh may keep the pipe open for ever.
     let status = loop {
         tokio::select! {
             status = family.0.wait() => break status?,

@@ -1,5 +1,4 @@
-//! Reads the values of a device when it is used, and takes the secret ones out of what programs say.
-//! Not here: how they get to a program (through a pipe: program.rs, curl.rs).
+//! Reads the option values of a fence device at each use, and redacts the secret ones from program output.
 
 use super::FenceError;
 use crate::hands::agent::capture::Capture;
@@ -15,12 +14,12 @@ const FILE_MAX: u64 = 16 * 1024;
 /// The most bytes of a program's output that an error quotes.
 pub const OUTPUT_MAX: usize = 350;
 
-/// Each with what is shown in its place. It has no `Debug`, on purpose.
+/// Pairs of a secret and its replacement. Deliberately does not implement `Debug`.
 #[derive(Default)]
 pub struct Secrets(Vec<(String, String)>);
 
 impl Secrets {
-    /// The value as one line. What comes from a file is a secret.
+    /// Returns a value as one line. A value from a file is registered as a secret.
     pub fn read(&mut self, value: &Value) -> Result<String, FenceError> {
         let path = match value {
             Value::Text(text) => return Ok(text.clone()),
@@ -37,15 +36,17 @@ impl Secrets {
         }
     }
 
+    /// Registers a secret, to be replaced by `shown`.
     pub fn add(&mut self, secret: &str, shown: &str) {
         if !secret.is_empty() {
             self.0.push((secret.to_owned(), shown.to_owned()));
-            // One may be a part of another.
+            // Longest first, because one secret may contain another.
             self.0.sort_by_key(|(secret, _)| std::cmp::Reverse(secret.len()));
         }
     }
 
-    /// `: its last lines`, or nothing. They are cut only afterwards, as half a secret would not be found.
+    /// Returns `: ` and the last lines of `output`, or an empty string. Redacts before truncating, because half a
+    /// secret would not match.
     pub fn said(&self, output: &str) -> String {
         let mut capture = Capture::default();
         let hide = |text: String, (secret, shown): &(String, String)| text.replace(secret, shown);
@@ -54,10 +55,10 @@ impl Secrets {
     }
 }
 
-/// In whatever way it was saved.
+/// Reads a short text file in any supported encoding.
 pub fn text_of(path: &Path) -> Result<String, FenceError> {
     let mut bytes = Vec::new();
-    // A named pipe in its place must not hold a thread.
+    // A named pipe at this path must not block the thread.
     let file = std::fs::File::options().read(true).custom_flags(OFlags::NONBLOCK.bits().cast_signed()).open(path);
     file.and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes))
         .map_err(|error| FenceError::UnreadableFile { path: path.to_owned(), reason: error.to_string() })?;

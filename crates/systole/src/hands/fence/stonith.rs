@@ -1,5 +1,5 @@
-//! A plugin of cluster-glue, through its program `stonith`. It resets, as under Heartbeat: many plugins have no `off`, and none
-//! can say whether a node is off. Not here: running it (program.rs).
+//! Drives a cluster-glue plugin through `stonith`. Like Heartbeat, this resets the node, because many plugins have no
+//! `off` and none reports the power state.
 
 use super::FenceError;
 use super::program::run;
@@ -11,28 +11,31 @@ use systole_config::fence::Value;
 use systole_config::find_node;
 use systole_core::NodeName;
 
+/// A stonith plugin with its parameters.
 pub struct Plugin {
     program: PathBuf,
     node: NodeName,
     kind: String,
-    /// As its file would hold them.
+    /// The parameters, in the format of a stonith configuration file.
     parameters: String,
     secrets: Secrets,
 }
 
 impl Plugin {
+    /// Prepares the parameters, reading their file if there is one.
     pub fn new(program: PathBuf, node: NodeName, kind: &str, parameters: &Value) -> Result<Plugin, FenceError> {
         let parameters = match parameters {
             Value::Text(text) => text.clone(),
             Value::File(path) => text_of(path)?,
         };
-        // Only the plugin knows which of them is the password.
+        // Redact every parameter: only the plugin knows which is the password.
         let mut secrets = Secrets::default();
         let lines = parameters.lines().filter(|line| !line.starts_with('#'));
         lines.flat_map(str::split_whitespace).for_each(|word| secrets.add(word, "***"));
         Ok(Plugin { program, node, kind: kind.to_owned(), parameters: parameters + "\n", secrets })
     }
 
+    /// Checks that the plugin lists the node and that its device responds.
     pub async fn look(&self) -> Result<Power, FenceError> {
         match self.listed().await? {
             Some(_) => self.call(&["-S"]).await.map(|_| Power::Untold),
@@ -40,12 +43,14 @@ impl Plugin {
         }
     }
 
+    /// Resets the node.
     pub async fn reset(&self) -> Result<(), FenceError> {
         let name = self.listed().await?.ok_or(FenceError::UnknownNode)?;
         self.call(&["-T", "reset", &name]).await.map(drop)
     }
 
-    /// What it calls the node. A plugin for one board resets that board whatever name it is given, and that may be ours.
+    /// Returns the node's name in the plugin's host list. A plugin for a single BMC resets it whatever name it is
+    /// given, and that BMC may be ours.
     async fn listed(&self) -> Result<Option<String>, FenceError> {
         let hosts = self.call(&["-l"]).await?;
         let is_node = |host: &&str| find_node(std::slice::from_ref(&self.node), host).is_some();
@@ -59,7 +64,7 @@ impl Plugin {
         if status.success() {
             return Ok(output);
         }
-        // It says little but to the system log.
+        // stonith reports details only to syslog, so find out more for the error message.
         let (known, names) = run(&self.program, &["-t", kind, "-n"], "").await?;
         if !known.success() {
             return Err(FenceError::UnknownPlugin(kind.to_owned()));

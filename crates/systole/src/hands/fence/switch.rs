@@ -1,5 +1,4 @@
-//! One device of any kind: ask it, switch off, switch on. Each has a deadline, and no error shows a secret.
-//! Not here: the kinds (http.rs, agent.rs, stonith.rs), several devices (keeper.rs).
+//! The common interface of all fence devices: query, power off and power on. Every operation has a timeout.
 
 use super::FenceError;
 use super::agent::Agent;
@@ -13,20 +12,21 @@ use systole_config::Configuration;
 use systole_config::fence::{Device, Way};
 use systole_core::NodeName;
 
-/// Between off and on. A power supply bridges a shorter gap, and the machine would run on.
+/// The delay between off and on. A power supply could bridge a shorter gap and keep the node running.
 pub const REST: Duration = Duration::from_secs(5);
+/// The message for a device that controls only other nodes.
 pub const FOREIGN: &str = "the node is not in the device's host list";
-/// What [`Switch::on`] says where it has switched.
+/// The result of [`Switch::on`] if the node was powered on.
 pub const ON_AGAIN: &str = "is switched on again";
 
-/// What a device says that answers.
+/// The power state that a device reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Power {
     On,
     Off,
-    /// It could reset the node, and has no word for its state.
+    /// The device can reset the node, but cannot report its state.
     Untold,
-    /// It is a device of other nodes.
+    /// The device controls only other nodes.
     Foreign,
 }
 
@@ -41,6 +41,7 @@ impl Power {
     }
 }
 
+/// A fence device for one node.
 #[derive(Debug, Clone)]
 pub struct Switch {
     node: NodeName,
@@ -55,7 +56,7 @@ enum Opened {
 }
 
 impl Switch {
-    /// In the order in which they are tried.
+    /// Returns the devices of a node, in the order in which they are tried.
     pub fn all_of(configuration: &Configuration, node: &NodeName) -> Vec<Switch> {
         let fences = configuration.fences.iter().filter(|fence| fence.node == *node);
         fences.map(|fence| Switch { node: node.clone(), device: fence.device.clone() }).collect()
@@ -71,18 +72,20 @@ impl Switch {
         self.device.every
     }
 
+    /// Returns true if `other` names the same plug.
     pub fn is_same_plug(&self, other: &Device) -> bool {
         self.device.is_same_plug(other)
     }
 
+    /// Returns true for a dummy device that fences nothing.
     pub fn pretends(&self) -> bool {
         self.device.pretends()
     }
 
-    /// Switches nothing.
+    /// Queries the power state without switching.
     ///
     /// # Errors
-    /// A sentence for people, here as below.
+    /// Fails if the device cannot be reached or its response is unclear.
     pub async fn look(&self) -> Result<Power, FenceError> {
         self.within(async {
             match self.open().await? {
@@ -94,8 +97,10 @@ impl Switch {
         .await
     }
 
+    /// Powers the node off.
+    ///
     /// # Errors
-    /// The device has not said that the node is off. It may be off all the same.
+    /// Fails unless the device confirms that the node is off. The node may be off nevertheless.
     pub async fn off(&self) -> Result<(), FenceError> {
         self.within(async {
             match self.open().await? {
@@ -107,10 +112,10 @@ impl Switch {
         .await
     }
 
-    /// Says what has become of the node, as the rest of a sentence.
+    /// Powers the node on if the device can. Returns the outcome as a phrase that follows the node's name.
     ///
     /// # Errors
-    /// It should be on, and the device does not say so.
+    /// Fails if the device does not confirm that the node is on.
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         self.within(async {
             match self.open().await? {
@@ -122,13 +127,13 @@ impl Switch {
         .await
     }
 
-    /// Dropping the work kills what it has started.
+    /// Applies the device's timeout. Dropping `work` kills the processes that it started.
     async fn within<T>(&self, work: impl Future<Output = Result<T, FenceError>>) -> Result<T, FenceError> {
         let deadline = self.device.deadline;
         tokio::time::timeout(deadline, work).await.map_err(|_| FenceError::Timeout(deadline))?
     }
 
-    /// In a thread of its own, because the disk may not answer.
+    /// Reads the device's secrets on a blocking thread, because the disk may hang.
     async fn open(&self) -> Result<Opened, FenceError> {
         let Switch { node, device } = self.clone();
         let open = move || {

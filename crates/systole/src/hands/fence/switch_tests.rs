@@ -1,5 +1,5 @@
 //! Follows the results of `systole fence test` for one node, and reports a fence that must not be trusted without one.
-//! The command writes them to a file, because it also runs without a daemon. Not here: the status requests (keeper.rs).
+//! The command writes its results to a file, because it also works without a daemon.
 
 use super::evidence::Evidence;
 use super::switch::Switch;
@@ -13,6 +13,7 @@ use systole_core::NodeName;
 use systole_core::level::Storage;
 use tokio::sync::mpsc::UnboundedSender;
 
+/// Monitors the test results for the devices of one peer.
 #[derive(Debug)]
 pub struct SwitchTests {
     node: NodeName,
@@ -32,6 +33,7 @@ struct Device {
 }
 
 impl SwitchTests {
+    /// Creates the monitor without reading the results yet.
     pub fn new(
         configuration: &Configuration,
         node: &NodeName,
@@ -46,12 +48,12 @@ impl SwitchTests {
         };
         let mut groups = configuration.safeguards().groups.into_iter().filter(|group| group.nodes.contains(node));
         let shared = groups.find(|group| matches!(group.storage, Storage::SharedDisk | Storage::UnsafeSharedDisk));
-        let shared_disk = shared.and_then(|group| systole_config::labels(&configuration.groups).remove(&group.key));
+        let shared_disk = shared.map(|group| group.label);
         let devices = devices.iter().map(device).collect();
         SwitchTests { node: node.clone(), state_dir: state_dir.to_owned(), devices, shared_disk, reports }
     }
 
-    /// Reads the file and reports what follows. While it is unreadable, the earlier results hold.
+    /// Reloads the results and updates the findings. While the file is unreadable, the previous results apply.
     pub async fn refresh(&self) {
         self.save_refusals().await;
         let state_dir = self.state_dir.clone();
@@ -89,7 +91,8 @@ impl SwitchTests {
         }
     }
 
-    /// A passed test also clears two equal lines: each node may reach another device under one address.
+    /// Explains why a test is required, if it is. A passed test also excuses two identical fence lines, because one
+    /// address may lead to a different device from each node.
     fn missing_test(&self) -> Option<String> {
         let (node, is_unproven) = (&self.node, |device: &Device| !device.evidence.lock().switch_test.is_passed());
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
@@ -98,7 +101,10 @@ impl SwitchTests {
                  node. Run: systole check"
             ));
         }
-        let group = self.shared_disk.as_ref().filter(|_| self.devices.iter().all(is_unproven))?;
+        if !self.devices.iter().all(is_unproven) {
+            return None;
+        }
+        let group = self.shared_disk.as_ref()?;
         Some(format!(
             "{group} has a shared disk, and no fence device of {node} has passed a test. When it is safe to \
              power {node} off, run on this node: systole fence test {node}"

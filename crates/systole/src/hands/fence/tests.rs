@@ -1,4 +1,4 @@
-//! The keeper of a node with a plug on loopback. Real agents are in tests/programs.rs.
+//! Tests fencing with a simulated HTTP plug on loopback. See tests/programs.rs for real agents.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod programs;
@@ -21,7 +21,7 @@ fn beta() -> NodeName {
     NodeName::new("beta").unwrap()
 }
 
-/// Of node alpha, with these lines in ha.cf.
+/// Returns the configuration of node alpha with these extra lines in ha.cf.
 fn with(lines: &str) -> Configuration {
     let file =
         |text: &str| Ok(SourceFile { path: "x".into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 });
@@ -42,15 +42,15 @@ fn switch(line: &str) -> Switch {
 #[derive(Debug, Default)]
 struct Plug {
     off: bool,
-    /// It says yes, and its relay does not move.
+    /// The plug reports success, but its relay does not move.
     stuck: bool,
-    /// In the place of every answer; an empty one: it hangs.
+    /// Overrides every response. An empty string makes the plug hang.
     says: Option<&'static str>,
     /// Head and body of each request.
     calls: Vec<String>,
 }
 
-/// A plug, and its line.
+/// Starts a plug and returns it with its ha.cf line.
 async fn plug() -> (Locked<Plug>, String) {
     let (listener, plug) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Locked::new(Plug::default()));
     let at = format!("http://{}", listener.local_addr().unwrap());
@@ -91,7 +91,7 @@ impl Plug {
     }
 }
 
-/// The keepers of a node, and a heart that says whether beta is heard.
+/// The fence tasks of a node, with a fake heart process that reports whether beta sends heartbeats.
 struct Node {
     fences: Fences,
     reports: UnboundedReceiver<Report>,
@@ -152,7 +152,7 @@ async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
     assert!(plug.lock().off);
     node.next(|report| matches!(report, Report::Note { text, .. } if text.contains("on again")).then_some(())).await;
     assert_eq!(plug.lock().switched(), ["/off", "/on"]);
-    // Somebody else has switched it off, and it stays so.
+    // A node that an operator powered off stays off.
     plug.lock().off = true;
     assert_eq!((node.ask(false).await, node.ask(false).await), (Ok(()), Ok(())));
     assert_eq!(plug.lock().switched().len(), 2);

@@ -1,5 +1,4 @@
-//! A folder in an object store. A name is given away by `If-None-Match: *`.
-//! Not here: what its answers mean (folder.rs), running curl (curl.rs).
+//! A witness store in an S3 bucket. `If-None-Match: *` makes creation atomic.
 
 mod keys;
 mod signature;
@@ -15,14 +14,15 @@ use std::path::{Path, PathBuf};
 use systole_sys::wait::wall_ms;
 use tokio::task::JoinHandle;
 
-/// The access key and the secret key, beside ha.cf.
+/// The file in the configuration directory with the access key and the secret key.
 pub const KEYS: &str = "witness.s3";
-/// A page of a listing has at most a thousand names.
+/// The limit on response size. It fits a full listing page of a thousand names.
 const ANSWERS_MAX: u64 = 1 << 20;
 /// The timeout of one request, in seconds. A slow request is better repeated on a new connection, and with the pause between two
 /// checks a silent store shows within 30 s.
 const REQUEST_TIMEOUT: &str = "4";
 
+/// An S3 client for one bucket and prefix.
 #[derive(Debug)]
 pub struct Bucket {
     curl: Curl,
@@ -32,7 +32,7 @@ pub struct Bucket {
     prefix: String,
     region: String,
     keys: PathBuf,
-    /// It has refused a name that was taken. That is tried only once, because each request is billed.
+    /// True once the store has refused to overwrite an object. This is tested only once, because requests are billed.
     is_conditional: bool,
     /// The removal of old names. It runs in the background, so that it takes no time from a lease.
     cleanup: Option<JoinHandle<()>>,
@@ -88,7 +88,7 @@ impl Bucket {
         Ok(Listing { mark, newest, inside, created })
     }
 
-    /// All names, with a mark among them.
+    /// Lists all names, after creating the store's mark if there is none.
     async fn look(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
         if !self.is_conditional {
             let name = &format!("try.{trial}");
@@ -106,7 +106,7 @@ impl Bucket {
         if names.iter().any(|name| name.starts_with("mark.")) {
             return Ok(names);
         }
-        // The peer may have marked it at the same moment, and the first mark of the listing counts.
+        // List again: the peer may have created a mark concurrently, and the first one in the listing wins.
         let [marked, list] =
             self.send([Request::Create { name: &format!("mark.{word}"), inside: "" }, Request::List]).await?;
         is_created(marked)?;
@@ -126,14 +126,14 @@ impl Bucket {
         Ok(names)
     }
 
-    /// One after the other, by one process.
+    /// Sends the requests in order, with one curl process.
     async fn send<const N: usize>(&self, requests: [Request<'_>; N]) -> Result<[Response; N], StoreError> {
         let signer = self.signer()?;
         let options = requests.map(|request| self.options(request, &signer));
         Ok(self.curl.requests(&options, ANSWERS_MAX).await.map_err(|error| error.to_string())?)
     }
 
-    /// A name that is not removed this time is in the next listing again.
+    /// Deletes old entries. One that is skipped appears in the next listing again.
     fn remove_in_background(&mut self, names: &[String]) -> Result<(), StoreError> {
         if !names.is_empty() && self.cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
             let (signer, curl) = (self.signer()?, self.curl.clone());
@@ -198,7 +198,8 @@ fn tags<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     xml.split('<').filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
 }
 
-/// Amazon, Backblaze, Scaleway and OVH have it behind `s3.`, Hetzner in front. Most others take any.
+/// Guesses the region from the host name. It follows `s3.` at Amazon, Backblaze, Scaleway and OVH, and comes first at
+/// Hetzner. Most other stores accept any region.
 pub(super) fn region_of(server: &str) -> &str {
     match server.split(['/', '.', ':']).skip(3).collect::<Vec<_>>()[..] {
         ["s3", region, _, _, ..] | [region, "your-objectstorage", "com"] => region,

@@ -1,5 +1,5 @@
-//! Proofs that a store gives each name away once: the challenge between the daemons, and the race of `systole witness test`.
-//! Not here: when a challenge is due and what follows from it (core, voices/challenge.rs).
+//! Verifies that a witness store is shared and atomic, by a challenge between the daemons and by the race in `systole
+//! witness test`.
 
 use super::namespace::Row;
 use super::{Folder, StoreError, digits, draw, draw_word};
@@ -66,16 +66,16 @@ impl Folder {
     ///
     /// # Errors
     /// Both have won a race, or neither.
-    pub async fn race(&mut self, rival: &mut Folder) -> Result<Duration, StoreError> {
+    pub async fn race(&mut self, competitor: &mut Folder) -> Result<Duration, StoreError> {
         let row = self.namespace().await?.row(Row::Races(self.seat()));
-        // The rival logs in before the first race.
-        let first = rival.look(row.clone()).await?.number() + 1;
+        // This also logs the second client in before the first race.
+        let first = competitor.look(row.clone()).await?.number() + 1;
         let end = Instant::now() + RACES_WITHIN;
         for number in (first..first + RACES).take_while(|_| Instant::now() < end) {
             let (word, other_word, name) = (draw_word()?, draw_word()?, self.me.to_string());
             let (one, other) = tokio::join!(
                 self.create(row.clone(), number, &word, name.clone()),
-                rival.create(row.clone(), number, &other_word, name)
+                competitor.create(row.clone(), number, &other_word, name)
             );
             match (one?.created, other?.created) {
                 (true, true) => return Err(StoreError::NotAtomic),

@@ -1,5 +1,5 @@
 //! A witness store in etcd, through its JSON gateway. Each verb is one transaction, which also reads the result back.
-//! It uses neither watches nor leases of etcd. Not here: what its answers mean (folder.rs).
+//! It uses neither watches nor etcd leases.
 
 use super::resolver::Resolver;
 use super::{KEPT, Listing, StoreError, Verb, digits};
@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// `USER:PASSWORD`, beside ha.cf. Without this file no login is tried.
+/// The file in the configuration directory with `USER:PASSWORD`. Without it no login is attempted.
 pub const PASSWORD: &str = "witness.etcd";
-/// The time for one try in each round through the members. A member blocks a request while it has no leader, and short tries
-/// find the new leader several seconds sooner than a patient one.
+/// The request timeout in each round through the members. A member blocks requests while it has no leader, and short
+/// timeouts find the new leader several seconds sooner.
 const TRIES: [Duration; 3] = [Duration::from_millis(400), Duration::from_millis(800), Duration::from_millis(1600)];
-/// The check of a password takes this much longer.
+/// The extra time allowed for checking a password.
 const LOGIN: Duration = Duration::from_secs(2);
 const ANSWER_MAX: u64 = 64 * 1024;
 const COMMON_NAME: &str = "with authentication enabled, the HTTP gateway of etcd accepts only a client certificate without a common name (CN)";
@@ -26,6 +26,7 @@ const RESOURCE_EXHAUSTED: u64 = 8;
 const FAILED_PRECONDITION: u64 = 9;
 const UNAUTHENTICATED: u64 = 16;
 
+/// A client for one etcd cluster and key prefix.
 #[derive(Debug)]
 pub struct Etcd {
     place: systole_config::Etcd,
@@ -36,17 +37,19 @@ pub struct Etcd {
     token: Option<String>,
     /// The id of the etcd cluster. A member that was reinstalled by itself has another one.
     cluster_id: Option<Value>,
-    /// It has refused a key that exists. The gateway ignores a comparison that it does not understand, so that is tried once.
+    /// True once etcd has refused to overwrite a key. This is tested once, because the gateway ignores comparisons that
+    /// it does not understand.
     is_conditional: bool,
 }
 
-/// A response of etcd that is an error.
+/// An error response from etcd.
 struct Refusal {
     code: u64,
     message: String,
 }
 
 impl Etcd {
+    /// Creates a client. `directory` contains the credentials file.
     pub fn new(place: &systole_config::Etcd, directory: &Path) -> Etcd {
         let resolvers =
             place.members.iter().map(|member| Resolver::new(&format!("{}://{member}", place.scheme))).collect();
@@ -72,7 +75,7 @@ impl Etcd {
         let answer = match verb {
             Verb::Look { name, word, .. } => {
                 self.try_twice(name).await?;
-                // A transaction with a write is refused by a full etcd, also if the write is not needed.
+                // A full etcd refuses any transaction that contains a write, even one that is not executed.
                 self.create("mark", word, None, &reads).await?
             }
             Verb::Create { name, word, text, .. } => {
@@ -88,7 +91,7 @@ impl Etcd {
             return Err("unexpected response from etcd; version 3.4 or later is required".to_owned().into());
         };
         let (name, inside) = (field(newest, "key"), field(newest, "value"));
-        // A try that timed out may have created the key, and the next one was then refused it.
+        // An attempt that timed out may have created the key, which makes the retry fail.
         let is_ours = matches!(verb, Verb::Create { word, .. } if inside.starts_with(word));
         Ok(Listing {
             mark: field(mark, "value"),
@@ -143,14 +146,15 @@ impl Etcd {
         STANDARD.encode(format!("/{}/{name}", self.place.prefix))
     }
 
-    /// A token is kept, because a login takes longer than a lease leaves.
+    /// Runs a transaction, logging in if necessary. The token is cached, because a login is too slow for a lease
+    /// renewal.
     async fn transact(&mut self, transaction: &Value) -> Result<Value, StoreError> {
         let refusal = match self.call("kv/txn", transaction, Duration::ZERO).await? {
             Ok(answer) => return Ok(answer),
             Err(refusal) => refusal,
         };
-        // Without a token etcd calls the user name an invalid argument, and so it does a token from before a change of its users.
-        // A user without permission may have been replaced in the file.
+        // etcd reports "invalid argument" for a missing token, and for one issued before its users changed. After
+        // "permission denied", the credentials file may name a different user by now.
         if ![UNAUTHENTICATED, INVALID_ARGUMENT, PERMISSION_DENIED].contains(&refusal.code) {
             return Err(self.explain(&refusal));
         }

@@ -1,5 +1,5 @@
-//! Checks that an SSH server would let this node in again. The connection of the daemon outlasts a removed key or a locked account.
-//! Not here: that connection (shell.rs).
+//! Checks that a new SSH login to the witness still works. The daemon's open connection survives a removed key or a
+//! locked account.
 
 use super::shell::{Shell, Ssh};
 use super::{DEADLINE, StoreError};
@@ -11,26 +11,26 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{sleep, timeout};
 
-/// Each login is a line in the log of the server.
+/// The check is infrequent, because each login adds a line to the server's log.
 const EVERY: Timer = Timer::new("witness-login", Duration::from_secs(60));
 
-/// `connected`: the store answers the daemon. While it does not, the daemon logs in itself and reports the failure.
+/// Tests the login periodically while `connected`. Otherwise the daemon's own logins report the failure.
 pub(super) async fn check(ssh: Ssh, path: String, connected: Locked<bool>, reports: UnboundedSender<Report>) {
     loop {
         sleep(EVERY.get()).await;
         let mut shell = Shell::over(ssh.clone(), &path);
-        // A second try, so that a restart of the server wakes nobody.
+        // Try twice, so that a restart of the server raises no alarm.
         let has_failed = *connected.lock() && failure(&mut shell).await.is_some();
         let why = if has_failed { failure(&mut shell).await } else { None };
-        let _ = reports.send(match why.filter(|_| *connected.lock()) {
-            Some(why) => {
+        let _ = reports.send(match why {
+            Some(why) if *connected.lock() => {
                 let text = format!(
                     "the witness refuses a new login over SSH, so it will be unreachable after the next \
                          restart or reload: {why}"
                 );
                 Report::Found(Finding::new(FindingKind::WitnessLogin, text))
             }
-            None => Report::Mended(FindingKind::WitnessLogin.into()),
+            _ => Report::Mended(FindingKind::WitnessLogin.into()),
         });
     }
 }

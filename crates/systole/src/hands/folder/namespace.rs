@@ -11,10 +11,11 @@ use systole_core::{GroupId, NodeName, StoreFault};
 
 /// The listing of an object store has a thousand names, which is enough for the rows of 16 clusters.
 const NAMESPACES: u64 = 16;
-/// The first two digits of a row are its namespace. The ten others are the id of a copy, or above all such ids.
+/// The first two digits of a row are its namespace. The other ten are a group id, or a reserved value above all group
+/// ids.
 const ROWS: u64 = 10_000_000_000;
 const RESERVED: u64 = 9_000_000_000;
-/// A name exists a moment before its content does.
+/// The time to wait for an entry's content, which is written after the entry is created.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone)]
@@ -27,7 +28,7 @@ pub(super) struct Namespace {
 /// A sequence of numbered names in a namespace.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Row {
-    /// The newest one lists the nodes that the namespace belongs to.
+    /// The newest entry lists the nodes that own the namespace.
     Owners,
     Lease,
     Grants(GroupId),
@@ -107,7 +108,10 @@ impl Folder {
     }
 }
 
-/// The node names behind the random word.
+/// Returns the node names that follow the random token.
 fn owners(listing: &Listing) -> Vec<String> {
-    listing.words().into_iter().skip(1).filter(|_| listing.number() > 0).map(str::to_owned).collect()
+    if listing.number() == 0 {
+        return Vec::new();
+    }
+    listing.words().into_iter().skip(1).map(str::to_owned).collect()
 }

@@ -1,5 +1,5 @@
-//! The last known addresses of a store's server. Each curl would otherwise ask the name service, which may have run on the node
-//! that has just failed. Not here: SSH, which keeps its connection.
+//! Caches the addresses of a witness store's server. Each curl would otherwise query DNS, which may have run on the
+//! node that has just failed. SSH needs no cache, because it keeps its connection.
 
 use crate::hands::curl::option;
 use crate::hands::task::Locked;
@@ -38,7 +38,7 @@ impl Resolver {
                 *addresses.lock() = found.map(spelt).collect();
             }
         };
-        // A thread of its own, because the end of a runtime waits for its blocking tasks.
+        // Use a plain thread, because tokio waits for its blocking tasks on shutdown.
         *lookup = std::thread::Builder::new().spawn(look_up).ok();
     }
 

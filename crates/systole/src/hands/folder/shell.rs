@@ -1,5 +1,5 @@
-//! A folder behind a shell, on this machine or at the other end of SSH. So a mount that hangs hangs that shell, never hands.
-//! The shell stays between questions, because a login takes longer than a lease leaves. Not here: what its answers mean.
+//! A witness directory accessed through a shell, locally or over SSH. A hung mount then blocks only that shell. The
+//! shell is kept between requests, because a login is too slow for a lease renewal.
 
 use super::{ALONE, KEPT, Listing, StoreError, Verb, digits, is_digits};
 use crate::hands::agent::environment::PATH;
@@ -14,21 +14,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep_until};
 
-/// Between two starts of a shell.
+/// The minimum interval between starts of the shell.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A script of an earlier version is started again this often, to notice that `witness setup` has replaced it.
 const RENEW_OLD: Duration = Duration::from_secs(60);
-/// For an account that ends the connection instead of running the script.
+/// The hint for an account that closes the connection instead of running the script.
 pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory; if it allows only SFTP, mount it with sshfs and use `dir:`";
 const LINE_MAX: usize = 4096;
 /// The line with which the script says that it runs. A login may print anything before it.
 const READY: &str = "ready";
-/// The line before that names the directory. The script of earlier versions has none.
+/// The prefix of the line before `READY`, which names the directory. Earlier versions do not print it.
 const DIRECTORY: &str = "systole-directory ";
 
-/// Plain POSIX, as a router has it. It has no `'` and no `!`, so that any login shell passes it on, and no `"`, which Dropbear
-/// cannot read in a forced command. It touches only names of twelve digits in that folder, whatever it is sent, and expands no
-/// pattern in what it is sent or reads. Each answer is its errors, `= MARK NEWEST INSIDE`, and a full stop.
+/// Returns the server script, in plain POSIX shell so that it runs on routers. It avoids `'` and `!`, so that any login
+/// shell passes it on, and `"`, which Dropbear cannot read in a forced command. Whatever its input, it touches only
+/// twelve-digit names in the directory and expands no patterns in data. Each response consists of any errors, `= MARK
+/// NEWEST INSIDE`, and a full stop.
 ///
 /// A refused creation is followed by a write, because only that makes sshfs forget its cached listing. A write grant is synced
 /// before it is answered; the `sync` of BusyBox may take no arguments.
@@ -49,7 +50,7 @@ fn script(path: &str, make: bool) -> String {
     )
 }
 
-/// How a machine is logged in to.
+/// The parameters of an SSH login.
 #[derive(Debug, Clone)]
 pub struct Ssh {
     pub login: String,
@@ -59,6 +60,7 @@ pub struct Ssh {
 }
 
 impl Ssh {
+    /// Creates the parameters. `directory` contains the key and the known hosts.
     pub fn new(login: &str, port: Option<u16>, directory: &Path) -> Ssh {
         let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
         Ssh {
@@ -69,7 +71,7 @@ impl Ssh {
         }
     }
 
-    /// What runs there. It is also the forced command of the key.
+    /// Returns the remote command, which is also the forced command of the key.
     pub fn command(path: &str) -> String {
         format!("sh -c '{}'", script(path, true))
     }
@@ -92,7 +94,7 @@ impl Ssh {
         }
     }
 
-    /// The words of `ssh` up to the command.
+    /// Returns the arguments of `ssh` that precede the command.
     pub fn words(&self, options: &[&str]) -> Vec<String> {
         let hosts = format!("UserKnownHostsFile=\"{}\"", self.hosts.display());
         let options = options.iter().copied().chain([hosts.as_str(), "ConnectTimeout=5"]);
@@ -101,13 +103,14 @@ impl Ssh {
     }
 }
 
+/// A witness directory and the shell that accesses it.
 #[derive(Debug)]
 pub struct Shell {
     ssh: Option<Ssh>,
     path: String,
-    /// It waits for a question.
+    /// The shell, while it waits for a request.
     idle: Option<Process>,
-    /// It has got one, and has not answered.
+    /// The shell, while a response is outstanding.
     busy: Option<Process>,
     next_start: Instant,
     /// When the script that runs was started, if it is one of an earlier version.
@@ -121,7 +124,7 @@ struct Process {
 }
 
 impl Shell {
-    /// The folder is not made: where its mount is missing, that would be one on the disk below.
+    /// Uses a local directory. It is never created, because a missing mount would put it on the local disk.
     pub(super) fn here(path: &str) -> Shell {
         Shell { ssh: None, path: path.to_owned(), idle: None, busy: None, next_start: Instant::now(), old_since: None }
     }
@@ -134,13 +137,14 @@ impl Shell {
         self.old_since.is_some()
     }
 
-    /// May be dropped at any await. The next question then kills the process, and waits until all of it is gone.
+    /// Executes an operation. If the future is dropped, the next request kills the shell and waits for all its
+    /// processes to exit.
     pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
         match verb {
             Verb::Look { row, name, word } => {
                 self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
                 let top = self.put(&format!("look {name} {word}\n")).await?;
-                // The script lists another row only after a creation, and number 0 stands for none.
+                // The script lists a row only after a creation, so create entry 0, which counts as empty.
                 let Some(row) = row else { return Ok(top) };
                 self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
             }
@@ -230,12 +234,12 @@ impl Shell {
     }
 }
 
-/// The end of the shell or of ssh.
+/// The shell or ssh has exited.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
     #[error("the connection was closed")]
     Silently,
-    /// With the last line of its errors.
+    /// Contains the last line of standard error.
     #[error("{0}")]
     Saying(String),
 }
@@ -247,10 +251,10 @@ impl From<Ended> for StoreError {
 }
 
 impl Process {
-    /// The outer error is one of the process, the inner one of the folder.
+    /// Sends one request. The outer error is from the process, the inner one from the store.
     async fn ask(&mut self, question: &str) -> Result<Result<Listing, StoreError>, Ended> {
         if let Some(input) = &mut self.child.stdin {
-            // If it has ended, its last words say why.
+            // If the process has exited, its error output explains why.
             let _ = input.write_all(question.as_bytes()).await;
         }
         let mut first: Option<String> = None;
@@ -274,7 +278,7 @@ impl Process {
         Err(said.lines().next_back().map_or(Ended::Silently, |line| Ended::Saying(line.to_owned())))
     }
 
-    /// Its group, because a child of the shell is what hangs.
+    /// Kills the whole process group, because it is a child of the shell that hangs.
     fn kill(&self) {
         let pid = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         let _ = pid.map(|pid| kill_process_group(pid, Signal::KILL));
@@ -298,7 +302,7 @@ fn listing(line: &str) -> Result<Listing, StoreError> {
         }
     };
     let mut words = found.splitn(3, ' ');
-    // A pattern that matches nothing stands there as it is.
+    // The shell prints a pattern literally if it matches nothing.
     let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
     let (mark, newest) = (name("mark.").unwrap_or_default(), name("").unwrap_or_default());
     Ok(Listing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })

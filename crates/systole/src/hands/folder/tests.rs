@@ -1,4 +1,4 @@
-//! Each way to a folder against the real thing. SSH needs a second machine, so it is tried in the lab (tests/daemons/witness).
+//! Tests the witness stores against real backends. SSH needs a second host; see tests/daemons/witness.
 #![allow(clippy::unwrap_used)]
 
 use super::bucket::{KEYS, credentials, region_of};

@@ -1,27 +1,27 @@
-//! The entries of this node. What happens to many groups alike is one entry, and a failure loop keeps its first and its last round,
-//! so that neither pushes the cause out.
-//! Not here: the disk, other nodes (history.rs).
+//! The bounded list of history entries. The same event for many groups becomes one entry, and a failure loop keeps only
+//! its first and last round, so that neither evicts the root cause.
 
 use crate::protocol::Entry;
 use crate::text::{clean, several};
 use std::collections::{BTreeMap, VecDeque};
 use systole_core::NodeName;
 
-/// Stands for the group in a sentence.
+/// The placeholder for the group name in a message.
 pub const GROUP: &str = "\u{fffc}";
 const KEPT: usize = 400;
 /// The longest sentence, in bytes.
 const TEXT: usize = 300;
-/// An entry takes further groups for this long after the last one.
+/// The same event of another group is merged into an entry within this time.
 const TOGETHER_MS: u64 = 5000;
 /// The same sentence within this time is a repetition.
 const AGAIN_MS: u64 = 60_000;
 
+/// The entries of this node, and the newest known entry number of each peer.
 #[derive(Debug, Default)]
 pub struct Book {
     pub entries: VecDeque<Entry>,
     pub heard: BTreeMap<NodeName, u64>,
-    /// The entries about groups since anything else happened, oldest first.
+    /// The group entries since the last other event, oldest first. Only these can be merged.
     open: Vec<Open>,
 }
 
@@ -35,28 +35,31 @@ struct Open {
 }
 
 impl Book {
-    /// A damaged line is skipped.
+    /// Parses the history file, skipping damaged lines.
     pub fn read(bytes: &[u8]) -> Book {
         let entries: VecDeque<Entry> =
             bytes.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect();
         Book { heard: entries.back().map(|last| last.heard.clone()).unwrap_or_default(), entries, open: Vec::new() }
     }
 
+    /// Serialises the entries as JSON lines.
     pub fn text(&self) -> String {
         let lines = self.entries.iter().filter_map(|entry| serde_json::to_string(entry).ok());
         lines.map(|line| line + "\n").collect()
     }
 
+    /// Returns the newest entry number, or 0.
     pub fn newest(&self) -> u64 {
         self.entries.back().map_or(0, |last| last.number)
     }
 
+    /// Adds an event that concerns no group.
     pub fn note(&mut self, at_ms: u64, text: &str) {
         self.open.clear();
         self.push(at_ms, text);
     }
 
-    /// `sentence` has [`GROUP`] in the place of the name.
+    /// Adds an event of a group. `sentence` contains [`GROUP`] in place of the name.
     pub fn note_of_group(&mut self, at_ms: u64, sentence: String, group: String) {
         let oldest = self.entries.front().map_or(0, |first| first.number);
         self.open
@@ -73,7 +76,9 @@ impl Book {
             self.push(at_ms, "");
             self.open.push(Open { number: self.newest(), last_ms: at_ms, sentence, groups: Vec::new(), times });
         }
-        if let Some(before) = before.filter(|_| times > 2) {
+        if let Some(before) = before
+            && times > 2
+        {
             self.open[before].groups.retain(|other| *other != group);
             self.rewrite(before);
         }
@@ -94,7 +99,7 @@ impl Book {
     }
 
     fn push(&mut self, at_ms: u64, text: &str) {
-        // A power cut may lose the last entries, or the file. The clock keeps numbers above what the other nodes remember.
+        // A power failure may lose entries. Using the clock keeps new numbers above those that the peers remember.
         let number = (self.newest() + 1).max(at_ms / 1000);
         self.entries.push_back(Entry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
         if self.entries.len() > KEPT {

@@ -1,6 +1,5 @@
-//! Scripts that people put into `rc.d` of the configuration directory: `rc.d/status` runs whenever another node's state
-//! changes, as in Heartbeat. One at a time, bounded, after the event and beside the work.
-//! Not here: which scripts may run (script); how one is run (agent/process).
+//! Runs the user's `rc.d/status` script whenever a peer's state changes, as Heartbeat does. Calls run one at a time in
+//! the background, with a bounded queue and a timeout.
 
 pub mod script;
 #[cfg(test)]
@@ -22,16 +21,16 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::task::JoinHandle;
 
-/// The one type of message for which scripts run. The others were orders to act, and acting is systoled's.
+/// The only Heartbeat message type that runs a script. The others moved resources, which systoled does itself.
 pub const STATUS: &str = "status";
 
-/// Events that wait for scripts; further ones are dropped and told.
+/// The queue length. Further events are dropped with a warning.
 const QUEUE: usize = 64;
 /// A script that takes longer is killed, with all that it started.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Between two looks whether it may be run.
+/// The interval between checks of the script's permissions.
 const LOOK: Duration = Duration::from_secs(600);
-/// How long the killed may take to die.
+/// The time to wait for a killed script to exit.
 const BURIAL: Duration = Duration::from_secs(5);
 
 /// A node's state changed.
@@ -43,13 +42,13 @@ struct Change {
     own: NodeState,
 }
 
-/// The queue to the scripts.
+/// The queue of hook calls.
 #[derive(Debug)]
 pub struct Hooks {
     /// `None` once closed.
     queue: Option<Sender<Change>>,
     own: NodeState,
-    /// What was told last, so that one change that is told in two ways runs the script once.
+    /// The last state of each peer, so that two events for one change run the script once.
     known: Vec<(NodeName, NodeState)>,
     notes: UnboundedSender<Report>,
     turn: Turn,
@@ -57,7 +56,7 @@ pub struct Hooks {
 }
 
 impl Hooks {
-    /// Begins to wait for events.
+    /// Starts the worker task.
     pub fn start(configuration: &Configuration, notes: UnboundedSender<Report>) -> Hooks {
         Hooks::with(configuration, notes, DEADLINE)
     }
@@ -77,7 +76,7 @@ impl Hooks {
         Hooks { queue: Some(queue), own: NodeState::Up, known: Vec::new(), notes, turn, worker }
     }
 
-    /// Notes what the core told; never waits.
+    /// Queues a call if the event changes a peer's state. Never blocks.
     pub fn told(&mut self, event: &Event) {
         let (node, state) = match event {
             Event::LocalState { state } => {
@@ -104,7 +103,7 @@ impl Hooks {
         }
     }
 
-    /// Lets the scripts of what happened end, at most `within`; then kills the one that runs.
+    /// Waits up to `within` for the queued calls, then kills the running script.
     pub async fn close(&mut self, within: Duration) {
         self.queue = None;
         if tokio::time::timeout(within, &mut self.worker).await.is_err() {
@@ -121,7 +120,7 @@ struct Runner {
     notes: UnboundedSender<Report>,
     turn: Turn,
     deadline: Duration,
-    /// Why the script was not run last time; told once.
+    /// Why the script was last refused, so that the reason is logged only once.
     refused: String,
 }
 
@@ -143,12 +142,12 @@ impl Runner {
         }
     }
 
-    /// Whether root may run it is found out before it is needed.
+    /// Checks in advance that the script is safe to run as root.
     async fn look(&self) {
         let path = self.directory.join(STATUS);
         let about = FindingKind::Hook.of(path.display());
         let looked = tokio::task::spawn_blocking(move || trusted(&path)).await;
-        // A closed channel means that hands ends.
+        // The channel closes when the process exits.
         let _ = self.notes.send(match looked {
             Ok(Err(error)) if error.kind() != ErrorKind::NotFound => {
                 let text = format!("{about} is not run when the state of a node changes: {error}");
@@ -161,7 +160,7 @@ impl Runner {
     async fn one(&mut self, change: &Change) {
         let path = self.directory.join(STATUS);
         let looked = path.clone();
-        // A disk that hangs must not hold the work of hands.
+        // A hung disk must not block the event loop.
         let verdict = tokio::task::spawn_blocking(move || script::judge(&looked)).await;
         match verdict {
             Ok(Verdict::Run) => self.refused.clear(),
@@ -201,7 +200,7 @@ impl Runner {
     }
 
     fn note(&self, level: Level, text: String) {
-        // A closed channel means that hands ends.
+        // The channel closes when the process exits.
         let _ = self.notes.send(Report::Note { level, text });
     }
 }

@@ -1,5 +1,4 @@
-//! Which scripts of `rc.d` may run: those that root alone can change, and that do not do systoled's own work.
-//! Not here: running them.
+//! Decides whether an `rc.d` script may run. It must be writable only by root, and must not move resources.
 
 use super::STATUS;
 use crate::hands::agent::trusted;
@@ -8,11 +7,10 @@ use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
-/// Of a script so much is read, in bytes.
+/// The most bytes of a script that are inspected.
 const SIZE: u64 = 256 * 1024;
 
-/// Programs by which Heartbeat's own scripts moved resources. A script that calls one would start groups behind the
-/// back of the node that decides who may.
+/// The programs with which Heartbeat's scripts moved resources. Calling one would bypass the daemon's safety checks.
 const ACTS: [&str; 9] = [
     "mach_down",
     "req_resource",
@@ -25,17 +23,17 @@ const ACTS: [&str; 9] = [
     "harc",
 ];
 
-/// May it run?
+/// Whether a script may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     Run,
-    /// There is none.
+    /// The script does not exist.
     Absent,
-    /// A sentence that begins after "is not run:".
+    /// The reason, as a phrase that follows "is not run:".
     Refused(String),
 }
 
-/// Looks at one script.
+/// Checks the permissions and content of a script.
 pub fn judge(path: &Path) -> Verdict {
     match trusted(path) {
         Ok(()) => {}
@@ -88,7 +86,7 @@ pub fn unused(directory: &Path) -> Vec<String> {
     names
 }
 
-/// Why no event runs a script of that name; begins after "is not run:".
+/// Explains why a script with this name is never run, as a phrase that follows "is not run:".
 pub fn why_unused(name: &str) -> String {
     match name {
         "ip-request" | "ip-request-resp" | "hb_takeover" | "ask_resources" => {

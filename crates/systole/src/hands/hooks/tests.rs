@@ -1,5 +1,4 @@
-//! Real scripts and the events that run them, hang them, flood them.
-//! Not here: how events come about (core).
+//! Tests hooks with real scripts, including hung scripts and floods of events.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::script::{judge, unused};
 use super::*;
@@ -90,7 +89,7 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
     place.hooks.told(&state("beta", NodeState::Active));
     until("it hangs", || place.dir.path().join("hangs").exists()).await;
     skip_time(LONG).await;
-    note(&mut place.notes, "did not end within").await;
+    note(&mut place.notes, "timed out after").await;
     assert!(note(&mut place.notes, "exit code 3").await.starts_with("Warn"));
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
     let pid = std::fs::read_to_string(place.dir.path().join("pid")).unwrap().trim().parse().unwrap();
@@ -148,12 +147,12 @@ fn only_root_s_own_scripts_run() {
     write_script(&path, "#!/bin/sh\n# once it called mach_down\nlogger $HA_src # not hb_standby\n");
     assert_eq!(judge(&path), Verdict::Run);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o775)).unwrap();
-    refused(&path, "others than root may change it");
+    refused(&path, "writable by users other than root");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-    refused(&path, "no executable file");
+    refused(&path, "not an executable file");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
     std::os::unix::fs::chown(&path, Some(65534), None).unwrap();
-    refused(&path, "others than root may change it");
+    refused(&path, "writable by users other than root");
     for call in ["/usr/lib/x/req_resource $1", "$HA_NOARCHBIN/ResourceManager takegroup $k", "x=`hb_takeover all`"] {
         std::fs::remove_file(&path).unwrap();
         write_script(&path, &format!("#!/bin/sh\n{call}\n"));

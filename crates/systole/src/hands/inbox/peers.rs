@@ -1,5 +1,4 @@
-//! Messages between the hands processes of the nodes: who gets each one.
-//! Not here: their spelling (asides.rs).
+//! Dispatches messages from the hands processes of the peers.
 
 use super::Inbox;
 use crate::bridge::ToHeart;

@@ -1,5 +1,4 @@
-//! `logfile` and `debugfile`: Heartbeat's format, appended; follows a rotated file by itself.
-//! Not here: queues and warnings (outlet).
+//! Appends to `logfile` and `debugfile` in Heartbeat's format, and reopens them after rotation.
 
 use super::line::Line;
 use super::outlet::Target;
@@ -9,7 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// A file that lines of at least a level are appended to.
+/// A log file with a minimum level.
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
@@ -18,17 +17,17 @@ pub struct LogFile {
 }
 
 impl LogFile {
-    /// Opened with the first line.
+    /// Creates the target. The file is opened for the first line.
     pub fn new(path: &Path, least: Level) -> LogFile {
         LogFile { path: path.to_owned(), least, open: None }
     }
 
-    /// The open file, newly opened when the path names another file by now (logrotate) or none.
+    /// Returns the open file, reopening it if it was rotated or deleted.
     fn file(&mut self) -> io::Result<&mut File> {
         let there = std::fs::metadata(&self.path).map(|m| (m.dev(), m.ino())).ok();
         let ours = self.open.as_ref().and_then(|f| f.metadata().ok()).map(|m| (m.dev(), m.ino()));
         if ours.is_none() || ours != there {
-            // Without waiting: a path that is a FIFO without reader is an error, not a thread that hangs.
+            // Non-blocking, so that a FIFO without a reader fails instead of hanging the thread.
             let nonblock = i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).unwrap_or(0);
             let options = OpenOptions::new().append(true).create(true).custom_flags(nonblock).open(&self.path);
             self.open = Some(options.map_err(|error| self.explain(error))?);

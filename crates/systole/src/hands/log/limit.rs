@@ -1,5 +1,4 @@
-//! Holds back a line that repeats: three within ten seconds pass, the rest are counted and told once.
-//! Not here: clocks; the caller says what time it is.
+//! Rate-limits repeated log lines: three pass within ten seconds, and the rest are summarised in one line.
 
 use crate::bridge::Level;
 use std::collections::BTreeMap;
@@ -7,7 +6,7 @@ use std::time::{Duration, Instant};
 
 /// How long a line is watched for repeats.
 pub const WINDOW: Duration = Duration::from_secs(10);
-/// How many equal lines pass within it.
+/// The number of identical lines that pass per window.
 const FREE: u64 = 3;
 /// How many different lines are watched at once; the oldest is forgotten first.
 const WATCHED: usize = 64;
@@ -33,7 +32,7 @@ impl Limit {
             return seen.times <= FREE;
         }
         if self.seen.len() >= WATCHED {
-            // Only lines that hold nothing back may be forgotten; if all do, this one simply passes unwatched.
+            // Evict only a line without suppressed repeats. If there is none, the new line passes untracked.
             let oldest = self.seen.iter().filter(|(_, s)| s.times <= FREE).min_by_key(|(_, s)| s.since);
             match oldest.map(|(key, _)| key.clone()) {
                 Some(oldest) => self.seen.remove(&oldest),
@@ -44,7 +43,7 @@ impl Limit {
         true
     }
 
-    /// The lines whose window is over and that held something back, with the count in the text. Their windows end.
+    /// Closes expired windows, and returns a summary for each that suppressed lines.
     pub fn due(&mut self, now: Instant) -> Vec<(Level, String)> {
         let mut told = Vec::new();
         self.seen.retain(|(level, text), seen| {
@@ -58,7 +57,7 @@ impl Limit {
         told
     }
 
-    /// When [`Limit::due`] will have something to tell.
+    /// Returns when [`Limit::due`] next has a summary.
     pub fn next_due(&self) -> Option<Instant> {
         self.seen.values().filter(|seen| seen.times > FREE).map(|seen| seen.since + WINDOW).min()
     }

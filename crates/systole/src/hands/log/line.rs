@@ -1,5 +1,4 @@
-//! One log line: bounded, without control characters, and its spelling in Heartbeat's format and in JSON.
-//! Not here: where it goes.
+//! A sanitised log line of bounded length, and its Heartbeat and JSON formats.
 
 use crate::bridge::Level;
 use crate::text::clean;
@@ -7,9 +6,9 @@ use crate::time::Local;
 use serde::Serialize;
 use systole_core::Event;
 
-/// No line is longer than this, head included (bytes); syslog daemons cut there too.
+/// The maximum length in bytes, including the header. Syslog daemons truncate at the same length.
 pub const LINE_MAX: usize = 2048;
-/// What the longest head (stamp, node name of 99 bytes, pid, level) can take of it.
+/// The longest header: timestamp, a node name of 99 bytes, pid and level.
 const HEAD_MAX: usize = 160;
 
 /// A line ready for every target.
@@ -22,7 +21,7 @@ pub struct Line {
     pub level: Level,
     /// Already clean and bounded.
     pub text: String,
-    /// What the line tells, for programs; only on the first line of an event.
+    /// The structured event, set only on its first line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<Event>,
 }
@@ -39,7 +38,7 @@ impl Line {
         Local::at(self.at_ms).stamp(" ")
     }
 
-    /// What follows the tag: `[18]: info: text`.
+    /// Returns the part after the syslog tag: `[18]: info: text`.
     pub fn tail(&self) -> String {
         format!("[{}]: {}: {}", self.pid, word(self.level), self.text)
     }

@@ -1,5 +1,4 @@
-//! One target with its thread and its bounded queue, and what happens when it fails or does not keep up.
-//! Not here: the targets.
+//! The thread and bounded queue of one log target. Counts the lines that are lost when it fails or falls behind.
 
 use super::Line;
 use crate::bridge::Level;
@@ -10,24 +9,24 @@ use std::sync::mpsc::{Receiver, Sender, SyncSender, sync_channel};
 
 /// Lines that wait for one target; more are dropped and counted.
 const QUEUE: usize = 1024;
-/// A writer formats one line and makes one system call.
+/// A small stack is enough to format one line and make one system call.
 const STACK: usize = 128 * 1024;
 
 /// Where a warning about a target goes (standard error).
 pub type Warn = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Something that takes lines and may fail at any of them.
+/// A destination for log lines.
 pub trait Target: Send {
-    /// For the warning, such as `logfile /var/log/ha-log`.
+    /// Returns the name to use in warnings, such as `logfile /var/log/ha-log`.
     fn name(&self) -> String;
-    /// Writes one line; opens what is not open. Called again with the next line after an error.
+    /// Writes one line, opening the target if necessary. Still called for later lines after an error.
     ///
     /// # Errors
     /// The line was not written.
     fn write(&mut self, line: &Line) -> io::Result<()>;
 }
 
-/// The queue's end at the log.
+/// The sending end of a target's queue.
 #[derive(Debug)]
 pub struct Outlet {
     queue: SyncSender<Arc<Line>>,
@@ -38,7 +37,7 @@ impl Outlet {
     /// Starts the target's thread; `end` is dropped when everything queued is written and the outlet is gone.
     ///
     /// # Errors
-    /// No thread to be had.
+    /// Fails if the thread cannot be started.
     pub fn start(target: Box<dyn Target>, warn: Warn, end: Sender<()>) -> io::Result<Outlet> {
         let (queue, lines) = sync_channel(QUEUE);
         let lost = Arc::new(AtomicU64::new(0));
@@ -82,7 +81,7 @@ impl Writer {
         }
     }
 
-    /// The line, and after it how many before it were lost here.
+    /// Writes the line, followed by the number of lost lines if there are any.
     fn write(&mut self, line: &Line) -> io::Result<()> {
         self.target.write(line)?;
         let lost = self.lost.swap(0, Ordering::Relaxed);

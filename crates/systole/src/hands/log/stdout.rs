@@ -1,5 +1,4 @@
 //! Standard output, for a person (`--log human`), the journal, or a program (`--log json`).
-//! Not here: how the journal gets lines through syslog (syslog).
 
 use super::line::{Line, severity, word};
 use super::outlet::Target;
@@ -7,6 +6,7 @@ use crate::bridge::Level;
 use crate::time::Local;
 use std::io::{self, Write};
 
+/// Logs to standard output, formatting each line with `spell`.
 #[derive(Debug)]
 pub struct Stdout {
     /// Lines of level debug are written too.
@@ -40,7 +40,7 @@ pub fn journal(line: &Line) -> String {
     format!("<{}>{}\n", severity(line.level), line.text)
 }
 
-/// `17:32:54  text`, from warnings up with the level's word before the text.
+/// Formats a line as `17:32:54 text`. Warnings and errors also show their level.
 pub fn human(line: &Line, colour: bool) -> String {
     let stamp = Local::at(line.at_ms).time();
     let text =

@@ -1,5 +1,4 @@
-//! Lines to the local syslog, as glibc's syslog() sends them, with Heartbeat's tag.
-//! Not here: the journal's own prefix (journal); it reads this socket as well.
+//! Sends lines to the local syslog in glibc's format, with Heartbeat's tag.
 
 use super::line::{Line, severity};
 use super::outlet::Target;
@@ -9,7 +8,7 @@ use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// A syslog daemon that takes nothing for this long loses the line.
+/// The write timeout, after which the line is lost.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The number of a facility of ha.cf's `logfacility`; `None` for an unknown word.
@@ -24,7 +23,7 @@ pub fn facility(word: &str) -> Option<u8> {
     NAMES.iter().position(|name| *name == word).and_then(|n| u8::try_from(n).ok())
 }
 
-/// What the daemon behind the socket has opened: most take datagrams, some (syslog-ng, old ones) a stream.
+/// The syslog socket. Most daemons use datagrams; some, such as syslog-ng, use a stream.
 #[derive(Debug)]
 enum Socket {
     Datagram(UnixDatagram),

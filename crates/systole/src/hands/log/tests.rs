@@ -74,7 +74,7 @@ fn a_repeated_line_is_held_back_and_counted() {
     assert!(limit.pass(begun + limit::WINDOW, Level::Info, "again"), "a new window begins");
 }
 
-/// A log to the given files, its syslog at `dev_log`, and what it warns of.
+/// Opens a log with syslog at `dev_log`. Also returns the list that collects its warnings.
 fn open(dir: &Path, change: impl FnOnce(&mut crate::bridge::Begin), dev_log: &Path) -> (Log, Arc<Mutex<Vec<String>>>) {
     let mut begin = begin(dir);
     change(&mut begin);

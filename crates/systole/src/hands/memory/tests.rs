@@ -1,4 +1,4 @@
-//! What is on disk afterwards, and what was said about it.
+//! Tests the persisted state and the reports about write failures.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod hanging;
@@ -19,7 +19,7 @@ fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
-/// A memory of node alpha in generation 5, its directory, and what it says.
+/// Starts the writer for node alpha in generation 5, and returns it with its reports.
 fn memory(dir: &Path) -> (Memory, UnboundedReceiver<Report>) {
     let (notes, reports) = unbounded_channel();
     let mut memory = Memory::new(&crate::hands::tests::begin(dir), notes);
@@ -58,7 +58,7 @@ async fn a_directory_that_is_removed_while_it_runs_is_written_again_and_told_of(
     let state = dir.path().join("state");
     let (mut memory, mut reports) = memory(dir.path());
     memory.remember(7);
-    // The first look is over when the second begins.
+    // Let the first check finish.
     tokio::time::sleep(AGAIN.get() / 2).await;
     std::fs::remove_dir_all(&state).unwrap();
     let text = said(&mut reports).await;
@@ -103,7 +103,7 @@ fn a_disk_that_fills_up_is_told_of_before_anything_has_to_be_kept() {
         until("the files", || state.join("life").exists() && state.join("hb_uuid").exists()).await;
         let fill = state.join("fill");
         std::fs::write(&fill, [0; 65_536]).unwrap_err();
-        // Nothing new; it looks at once.
+        // An unchanged value still triggers a check.
         memory.remember(5);
         let text = said(&mut reports).await;
         assert!(text.contains("No space left on device") && text.contains("Free disk space"), "{text}");

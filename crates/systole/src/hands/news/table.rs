@@ -1,6 +1,7 @@
-//! One row for each event: its lines in the log, and its weight and sentence for people. Users search the log for
-//! Heartbeat's words, so these stay to the letter, and our reason follows in brackets.
-//! Not here: where the sentences go (log, history, notices).
+//! The wording of every event: its log lines, and its importance and message for the history and notifications.
+//!
+//! Users search their logs, so each log line in snapshots/events.txt must keep its wording up to its explanatory tail.
+//! Many of these lines come from Heartbeat. The `tell` messages may be reworded.
 
 use super::{Names, Row, Weight};
 use crate::bridge::Level;
@@ -9,8 +10,8 @@ use systole_core::Event::{self, *};
 use systole_core::output::{CopyChange, FenceStep, GroupChange::*, MaintenanceStep::*, StandbyStep};
 use systole_core::{Assertion, NodeState, Refusal, Rule, Wire};
 
-/// A row is a pattern, names for its sentences, any number of `log LEVEL "line"`, and at most one `tell WEIGHT "sentence"`.
-/// The first row that matches counts, and the compiler refuses an event without one.
+/// Defines `row`. Each entry has a pattern, extra template values, one or more `log LEVEL "line"`, and at most one
+/// `tell WEIGHT "message"`. The first match wins, and the compiler rejects an event without an entry.
 macro_rules! table {
     ($names:pat => $($event:pat $(if $guard:expr)? $(, $name:ident = $value:expr)* =>
         $(log $level:ident $line:literal)+ $(tell $weight:ident $sentence:literal)?;)+) => {
@@ -132,7 +133,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
     UnknownNode { node } =>
         log Error "Heard node '{node}', which no node line of ha.cf names, or our own name from elsewhere; ignored.";
 
-    // The third voice.
+    // Quorum.
     Event::Rule { rule: Rule::Majority, why } =>
         log Info "Quorum is enabled (2 of 3 votes needed): {why}."
         tell Detail "quorum is enabled (2 of 3 votes needed): {why}";
@@ -163,7 +164,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
         log Info "Quorum regained: the service addresses are restored."
         tell Detail "{me} regained quorum and restored its service addresses";
 
-    // Data.
+    // Replication and fencing.
     Event::Copy { node, number, change: CopyChange::Began, .. } =>
         log Info "{key} confirms writes alone until the copy on {node} follows (standalone until the replica is in \
              sync; write grant {number})."
@@ -189,7 +190,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
         log Error "Host {node} not reset! ({why}; retrying)"
         tell Trouble "{node} could not be fenced, so failover is blocked: {why}";
 
-    // Beside a Heartbeat. It names the numbers around a hole, not those in it.
+    // Legacy peers. Heartbeat logs the sequence numbers around a gap, not those in it.
     PacketsLost { node, first, last },
     before = first.0.saturating_sub(1), after = last.0.saturating_add(1), count = after.saturating_sub(first.0) =>
         log Warn "{count} lost packet(s) for [{node}] [{before}:{after}]";
@@ -202,7 +203,7 @@ table! { Names { me, pid, key, name, line, foreign, because, cause } =>
     Standby { step: StandbyStep::Completed, .. } => log Info "Other node completed standby takeover of {key} resources.";
     Standby { step: StandbyStep::NoReply, .. } => log Warn "No reply to standby request.  Standby request cancelled.";
 
-    // Groups. People hear the reason when a start or a stop begins, and not again at its end.
+    // Groups. User messages give the reason when a start or stop begins, and do not repeat it at the end.
     Group { change: Acquiring, .. } if foreign =>
         log Info "Taking over resource group {key}"
         log Info "Acquiring resource group: {line}{because}"

@@ -1,4 +1,4 @@
-//! Every sentence about an event, to the letter. `BLESS=1` writes the snapshot anew; its diff is the review.
+//! Compares the wording of every event with a snapshot. `BLESS=1` rewrites the snapshot; review its diff.
 #![allow(clippy::unwrap_used)]
 
 use super::Words;

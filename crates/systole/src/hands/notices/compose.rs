@@ -1,5 +1,4 @@
-//! One notice: a line that says it all, what happened moment by moment, how it stands, and what to do next.
-//! Not here: that line (title), which events belong to it (gather, ledger), its way to people (deliver).
+//! Composes a notification: title, timeline, current status and troubleshooting links.
 
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
@@ -16,35 +15,36 @@ use std::fmt::Write as _;
 use systole_core::output::GroupChange;
 use systole_core::{Event, NodeName, Status};
 
-/// Nobody reads more troubles. With these limits in bytes a notice also fits one option of curl (100 KiB) and one variable of a
-/// script (128 KiB).
+/// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
+/// curl option (100 KiB) and one environment variable (128 KiB).
 const TROUBLES: usize = 30;
 const TROUBLE: usize = 500;
 const TITLE: usize = 400;
 const TEXT: usize = 8000;
 
-/// As a web hook gets it; keys are only ever added.
+/// A notification, in the JSON form that webhooks receive. Keys may be added but never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Notice {
-    /// All of it for people, with the title as its first line.
+    /// The full text, with the title as its first line.
     pub text: String,
     pub title: String,
-    /// The node that tells it.
+    /// The sending node.
     pub node: NodeName,
     /// Milliseconds since 1970.
     pub at_ms: u64,
-    /// As in `systole status --json`; nothing where heart did not answer.
+    /// The exit status of `systole status`, or `None` if the heart process did not respond.
     pub exit: Option<u8>,
     pub troubles: Vec<String>,
     pub events: Vec<Told>,
-    /// What no other node has to tell once this has arrived.
+    /// The digests of the topics that peers can skip once this is delivered.
     #[serde(skip)]
     pub covers: Vec<u32>,
-    /// A service is down, or on two machines: that is worth waking somebody.
+    /// True if a service is down or has an address conflict, which is worth waking an operator.
     #[serde(skip)]
     pub urgent: bool,
 }
 
+/// One entry in the timeline of a notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Told {
     pub at_ms: u64,
@@ -78,11 +78,11 @@ pub fn shortened(text: &str, most: usize) -> String {
     }
 }
 
-/// Puts it into words.
+/// Builds the notification for a set of events and the current status.
 pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: &Words, at_ms: u64) -> Notice {
     let me = &words.me;
     let mut troubles = status.map(|status| verdict::found::troubles(status, 0, found)).unwrap_or_default();
-    // A remark can wait until somebody looks.
+    // Remarks are shown only by `status`.
     troubles.retain(|trouble| trouble.code > 0);
     let exit = status.map(|_| verdict::worst(&troubles));
     let todo = telling.batch.events.iter().filter_map(|one| compare(one, words));
@@ -134,7 +134,7 @@ fn outage(batch: &Batch, status: Option<&Status>, me: &NodeName) -> Option<Strin
         .max_by_key(|one| one.last_ms)
         .filter(|cause| batch.end_of(cause).is_none_or(|end| end.last_ms > until_ms))?;
     let (node, after_ms) = (cause.gone()?, until_ms - cause.last_ms);
-    // A node that was never heard has not failed at any known time.
+    // A node that never sent a heartbeat has no known time of failure.
     status?.nodes.iter().find(|known| known.name == *node)?.last_beat_ms?;
     let length = match cause.fact {
         Fact::Event(Event::PeerDead { silent_ms, .. }) => {
@@ -156,14 +156,14 @@ fn compare(one: &Happened, words: &Words) -> Option<String> {
     ))
 }
 
-/// What `systole drill` sends to see whether anybody gets it.
+/// Builds the test notification of `systole drill`.
 pub fn trial(words: &Words, at_ms: u64) -> Notice {
     let title = format!("{}: test notification; no action is needed", words.me);
     let text = format!("{title}\n\nNotifications from this cluster will arrive here.\n");
     bare(title, text, words, at_ms)
 }
 
-/// The first one that arrives after others were given up.
+/// Builds the summary of notifications that could not be delivered.
 pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
     let notices = if titles.len() == 1 { "notification" } else { "notifications" };
     let title = format!("{}: {} earlier {notices} could not be delivered", words.me, titles.len());

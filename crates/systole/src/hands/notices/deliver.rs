@@ -1,5 +1,5 @@
-//! The ways of a notice to people: mail, the script `rc.d/notice`, a web hook; each receiver with a queue of its own, so that
-//! one that hangs delays no other. Not here: what is told (compose), web hooks (hook).
+//! Delivers notifications by mail, webhook or the script `rc.d/notice`. Each receiver has its own queue, so that a hung
+//! one delays no other.
 
 use super::compose::{self, Notice};
 use super::error::DeliveryError;
@@ -23,19 +23,19 @@ use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
 
-/// This many fit one packet.
+/// The number of digests that fit in one packet.
 const DIGESTS: usize = 100;
 /// The most bytes of an error that are reported.
 const REASON_MAX: usize = 500;
-/// One try.
+/// The timeout of one attempt.
 const WITHIN: Duration = Duration::from_secs(30);
 
-/// The pauses between tries.
+/// The retry and probe intervals.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Between two tries of one notice; after the last one it is given up.
+    /// The delays between attempts. After the last attempt the notification is dropped.
     pub tries: &'static [Duration],
-    /// Until the receiver is probed: after the start, while all is well, and after a failure.
+    /// The delays before probing the receiver: after start-up, after a success (`look`), and after a failure (`again`).
     pub first: Duration,
     pub look: Duration,
     pub again: Duration,
@@ -50,7 +50,7 @@ impl Default for Pace {
     }
 }
 
-/// What all ways share.
+/// The state that all delivery tasks share.
 #[derive(Debug, Clone)]
 pub struct Around {
     pub words: Arc<Words>,
@@ -60,14 +60,15 @@ pub struct Around {
     pub pace: Pace,
 }
 
-/// One way.
+/// One receiver of notifications.
 #[derive(Debug, Clone)]
 pub enum Way {
     Mail(String, Mailer),
     Hook {
         hook: Hook,
         curl: Curl,
-        /// How many before it are on the same server. People must tell them apart without seeing their secrets.
+        /// The number of earlier webhooks on the same server. Distinguishes them in messages without showing their
+        /// secret paths.
         twins: usize,
     },
     Script {
@@ -75,7 +76,7 @@ pub enum Way {
         environment: Environment,
         turn: Turn,
     },
-    /// Somebody who listens in a test.
+    /// A channel that a test reads.
     #[cfg(test)]
     Ear(UnboundedSender<Notice>),
 }
@@ -94,15 +95,15 @@ impl fmt::Display for Way {
 }
 
 impl Way {
-    /// Is anybody there? A script may come and go while the daemon runs.
+    /// Returns false for a missing script. It may be added or removed while the daemon runs.
     pub fn exists(&self) -> bool {
         !matches!(self, Way::Script { path, .. } if !path.exists())
     }
 
-    /// Tries once.
+    /// Makes one attempt to deliver a notification.
     ///
     /// # Errors
-    /// A reason for people.
+    /// Fails if the receiver is unreachable, rejects the notification or times out.
     pub async fn tell(&self, notice: &Notice) -> Result<(), DeliveryError> {
         let way = async {
             match self {
@@ -121,7 +122,7 @@ impl Way {
         tokio::time::timeout(WITHIN, way).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
     }
 
-    /// Would a notice get there? Asked by day, so that nobody finds out at night; nobody is told anything for it.
+    /// Probes the receiver without notifying anyone, so that a fault shows before a notification depends on it.
     async fn look(&self) -> Result<(), DeliveryError> {
         let looked = async {
             match self {
@@ -138,8 +139,8 @@ impl Way {
         tokio::time::timeout(WITHIN, looked).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
     }
 
-    /// Tells one notice after the other, each again until it has arrived or is given up; ends when nobody sends any more. Between
-    /// them it probes the receiver from time to time.
+    /// Delivers queued notifications in order, with retries, and probes the receiver while idle. Returns when the queue
+    /// closes.
     pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notice>>, around: Around) {
         let mut post = Post { way: self, missed: Vec::new(), failed: false, around };
         let mut pause = post.around.pace.first;
@@ -154,12 +155,12 @@ impl Way {
     }
 }
 
-/// One way at work.
+/// The delivery state of one receiver.
 struct Post {
     way: Way,
-    /// Titles of what was given up since something arrived.
+    /// The titles of the notifications that were dropped and not yet summarised.
     missed: Vec<String>,
-    /// The last try or look went wrong.
+    /// True if the last attempt or probe failed.
     failed: bool,
     around: Around,
 }
@@ -186,7 +187,7 @@ impl Post {
                     format!("Cannot deliver notification \"{title}\" to {}, will retry: {why}", self.way),
                 );
             }
-            // A daemon that ends tries a last time.
+            // On shutdown, make one last attempt immediately.
             let _ = tokio::time::timeout(*pause, ending.wait_for(|ends| *ends)).await;
         }
     }
@@ -202,7 +203,7 @@ impl Post {
         told
     }
 
-    /// What was given up is made up for by one notice, which arrives as soon as any would.
+    /// Probes the receiver. If notifications were dropped, sends their summary instead.
     async fn look(&mut self) {
         if self.missed.is_empty() {
             let looked = self.way.look().await;
@@ -214,7 +215,7 @@ impl Post {
         }
     }
 
-    /// A single failure may be an accident.
+    /// Updates the finding for this receiver. A single failure may be transient and is not reported.
     fn is(&mut self, why: Option<&DeliveryError>) {
         let (way, about) = (&self.way, FindingKind::Notifications.of(&self.way));
         let report = match why {
@@ -227,12 +228,12 @@ impl Post {
             }
         };
         self.failed = why.is_some();
-        // A closed channel means that hands ends.
+        // The channel closes when the process exits.
         let _ = self.around.reports.send(report);
     }
 }
 
-/// A disk that hangs must not hold the work of hands.
+/// Checks the script on a blocking thread, because the disk may hang.
 async fn judged(path: &Path) -> Verdict {
     let looked = path.to_owned();
     tokio::task::spawn_blocking(move || judge(&looked)).await.unwrap_or(Verdict::Absent)

@@ -1,5 +1,4 @@
-//! Which events are one notice: those that follow each other without a pause, until nothing is under way any more.
-//! Not here: whether people know it already (ledger), the words of the notice (compose).
+//! Batches events into notifications. A batch ends after a quiet period in which no group is starting or stopping.
 
 use super::quorum::QuorumNews;
 use super::subject::Subject;
@@ -13,13 +12,13 @@ use systole_core::output::{GroupChange, MaintenanceStep};
 use systole_core::{Event, NodeName, NodeState};
 use tokio::time::Instant;
 
-/// This much quiet ends a notice.
+/// A batch ends after this long without an event.
 const QUIET: Duration = Duration::from_secs(3);
-/// What takes longer is told while it goes on.
+/// A batch ends after this long in any case.
 const LONGEST: Duration = Duration::from_secs(60);
-/// After a failure nobody waits for the end: where a service fails everywhere it is tried again and again.
+/// A batch ends this soon after a failure, because a service that fails on every node is retried endlessly.
 const FAILED: Timer = Timer::new("notification-after-failure", Duration::from_secs(8));
-/// Events that are kept for one notice, and the lines that it shows. What is beyond is counted.
+/// The limits on stored events and displayed lines per notification. Any excess is only counted.
 const EVENTS: usize = 2048;
 const LINES: usize = 40;
 /// More groups than this with the same event share a line.
@@ -27,7 +26,7 @@ const APART: usize = 3;
 /// The longest sentence, in bytes.
 const TEXT: usize = 600;
 
-/// An event with its moment, and its sentence.
+/// An event with its time and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Happened {
     /// Milliseconds since 1970, by the clock of this node.
@@ -36,10 +35,10 @@ pub struct Happened {
     pub about: Subject,
     pub weight: Weight,
     pub text: String,
-    /// How often that was said since then, and when last.
+    /// The number of occurrences. `last_ms` is the time of the latest.
     pub times: usize,
     pub last_ms: u64,
-    /// How long it lasted, where that is known.
+    /// The formatted duration of a split brain, if known.
     pub lasted: Option<String>,
 }
 
@@ -52,7 +51,7 @@ impl Happened {
         }
     }
 
-    /// Does this put an end to that trouble?
+    /// Returns true if this event resolves the given problem.
     fn ends(&self, trouble: &Happened) -> bool {
         use Event::{Carrier, LinkDead, LinkUp, Maintenance, PeerDeaf, PeerReturned, PeerState};
         let opposite = match (&trouble.fact, &self.fact) {
@@ -80,7 +79,7 @@ impl Happened {
         self.of_group().zip(other.of_group()).is_some_and(|((_, mine), (_, theirs))| mine == theirs)
     }
 
-    /// The same sentence about the groups of all these.
+    /// Merges the same event of several groups into one.
     fn for_all(&self, alike: &[&Happened], words: &Words) -> Happened {
         let mut fact = self.fact.clone();
         if let Fact::Event(Event::Group { key, .. }) = &mut fact {
@@ -91,16 +90,16 @@ impl Happened {
     }
 }
 
-/// All that is one notice.
+/// The events of one notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Batch {
     pub events: Vec<Happened>,
-    /// How many were left out.
+    /// The number of dropped events.
     pub more: usize,
 }
 
 impl Batch {
-    /// The same sentence again is counted. What matters has a place, however many details came before it.
+    /// Adds an event, or counts it if it is a repeat. In a full batch it evicts a less important event.
     pub fn push(&mut self, new: Happened) {
         self.push_within(new, EVENTS);
     }
@@ -112,7 +111,7 @@ impl Batch {
         }
         if self.events.len() >= most {
             self.more += 1;
-            // Of equals the latest goes, as the cause comes first.
+            // Among equally important events evict the latest, because the cause comes first.
             let lightest = self.events.iter().enumerate().rev().min_by_key(|(_, one)| one.weight);
             let Some(at) = lightest.filter(|(_, one)| one.weight < new.weight).map(|(at, _)| at) else { return };
             self.events.remove(at);
@@ -120,7 +119,7 @@ impl Batch {
         self.events.push(new);
     }
 
-    /// As people read it: the same event of many groups is one line.
+    /// Returns the batch for display, with the same event of many groups merged into one line.
     pub fn folded(&self, words: &Words) -> Batch {
         let mut kinds: Vec<Vec<&Happened>> = Vec::new();
         for one in &self.events {
@@ -140,12 +139,13 @@ impl Batch {
         folded
     }
 
+    /// Adds all events of another batch.
     pub fn append(&mut self, other: Batch) {
         self.more += other.more;
         other.events.into_iter().for_each(|one| self.push(one));
     }
 
-    /// What has ended that trouble since it was last seen.
+    /// Returns the event that resolved a problem after its last occurrence.
     pub fn end_of(&self, trouble: &Happened) -> Option<&Happened> {
         self.events.iter().find(|one| one.ends(trouble))
     }
@@ -158,39 +158,41 @@ impl Batch {
             .any(|(of, (change, _))| of == key && change == GroupChange::Failed)
     }
 
-    /// What is news in it.
+    /// Returns the events that justify a notification.
     pub fn news(&self) -> impl Iterator<Item = &Happened> {
         self.events.iter().filter(|one| one.weight > Weight::Detail)
     }
 }
 
-/// What has happened since the last notice.
+/// Collects the events since the last notification.
 #[derive(Debug)]
 pub struct Gather {
     words: Words,
     batch: Batch,
-    /// When the first and the last of them were told, and the first failure.
+    /// The times of the first and the last event. `failed` is that of the first failure.
     span: Option<(Instant, Instant)>,
     failed: Option<Instant>,
     /// Groups that are being started or stopped here.
     under_way: BTreeSet<String>,
-    /// Nodes that are gone, or said that they come back: that their links are silent is no news.
+    /// Peers that are down or restarting, whose dead links are therefore expected.
     away: BTreeSet<NodeName>,
-    /// Since when a node was last gone.
+    /// When each peer was last lost.
     apart: BTreeMap<NodeName, u64>,
-    /// Those of which people were told that they are gone.
+    /// Peers whose loss was reported, so that their return is reported too.
     missed: BTreeSet<NodeName>,
-    /// When this node took a group from one that is away.
+    /// When this node took over each group from a lost peer.
     taken: BTreeMap<String, u64>,
     quorum: QuorumNews,
 }
 
 impl Gather {
+    /// Starts with an empty batch.
     pub fn new(words: Words) -> Gather {
         let (batch, span, failed, under_way, away, apart, missed, taken) = Default::default();
         Gather { words, batch, span, failed, under_way, away, apart, missed, taken, quorum: QuorumNews::default() }
     }
 
+    /// Adds an event, unless it is only for the log.
     pub fn told(&mut self, now: Instant, at_ms: u64, fact: Fact) {
         let Some((weight, mut text)) = self.words.of(&fact) else { return };
         let weight = match &fact {
@@ -208,7 +210,7 @@ impl Gather {
             }
             _ => {}
         }
-        // A detail alone begins nothing, but one that comes before the news belongs to it.
+        // A detail causes no notification, but opens the batch in case a notable event follows.
         let first = self.span.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
         let (about, text) = (Subject::of(&fact, &self.words.me), clean(&text, TEXT));
@@ -234,8 +236,8 @@ impl Gather {
         }
     }
 
-    /// How long two nodes had a group that hear each other again. The node that took it knows; the other one knows since when it could
-    /// have been taken.
+    /// Returns the duration of a split brain. The node that took over knows it exactly; the other knows only an upper
+    /// bound.
     fn both(&self, at_ms: u64, key: &str, node: &NodeName) -> Option<String> {
         if let Some(since_ms) = self.taken.get(key) {
             return Some(span(at_ms.saturating_sub(*since_ms)));
@@ -250,7 +252,7 @@ impl Gather {
         usual
     }
 
-    /// What is known of the other nodes decides what is news of them.
+    /// Adjusts the importance of an event to the known state of the peers and the quorum.
     fn weight(&mut self, at_ms: u64, event: &Event, usual: Weight) -> Weight {
         if let Some(weight) = self.quorum.weigh(event) {
             return weight;
@@ -279,14 +281,14 @@ impl Gather {
         usual
     }
 
-    /// When the next notice is due; nothing while there is nothing to tell.
+    /// Returns when the batch ends, or `None` if it is empty.
     pub fn due(&self) -> Option<Instant> {
         let (first, last) = self.span?;
         let over = if self.under_way.is_empty() { (last + QUIET).min(first + LONGEST) } else { first + LONGEST };
         Some(self.failed.map_or(over, |failed| over.min(failed + FAILED.get())))
     }
 
-    /// All of it, and when it began; nothing where nothing of it is news.
+    /// Takes the batch and its start time. Returns `None` if it contains only details.
     pub fn take(&mut self) -> Option<(Instant, Batch)> {
         self.failed = None;
         let (began, _) = self.span.take()?;

@@ -1,5 +1,4 @@
-//! Calls web hooks.
-//! Not here: when one is called (deliver), what it is sent (payload).
+//! Calls webhooks. See payload.rs for the request bodies.
 
 use super::compose::Notice;
 use super::error::DeliveryError;
@@ -8,14 +7,14 @@ use crate::hands::curl::{Curl, Response, option};
 use serde_json::Value;
 use systole_config::{Hook, HookFormat};
 
-/// Bytes of an answer that are read for its reason.
+/// The bytes of a response that are searched for an error message.
 const ANSWER: u64 = 4096;
 
 impl Curl {
-    /// Only a 2xx is an arrival. A redirect is not followed, as most of them turn the POST into a GET.
+    /// Posts a notification. Redirects are not followed, because most would turn the POST into a GET.
     ///
     /// # Errors
-    /// A reason for people, without the secrets of the hook.
+    /// Fails unless the response status is 2xx.
     pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), DeliveryError> {
         let Payload { url, headers, body } = payload(hook, notice);
         let headers: String = headers.iter().map(|header| option("header", header)).collect();
@@ -29,10 +28,11 @@ impl Curl {
         }
     }
 
-    /// Does its server answer at all? The hook itself is left alone, as some take any request for a call.
+    /// Checks that the webhook's server responds. Avoids the webhook's path, because any request to it may trigger a
+    /// message.
     ///
     /// # Errors
-    /// As [`Curl::post`].
+    /// Fails if there is no response.
     pub async fn look(&self, hook: &Hook) -> Result<(), DeliveryError> {
         self.call(&format!("{hook}/"), "head\n").await.map(drop)
     }
@@ -45,7 +45,8 @@ impl Curl {
     }
 }
 
-/// Why a chat service refuses, in its own words: "chat not found". Nothing where they repeat a part of the address.
+/// Extracts a chat service's error message, such as "chat not found". Returns `None` if it echoes part of the secret
+/// URL.
 fn reason(hook: &Hook, answer: &str) -> Option<String> {
     let object: Value = serde_json::from_str(answer).unwrap_or_default();
     let places = ["/description", "/errorDescription", "/error/message", "/message", "/error"];

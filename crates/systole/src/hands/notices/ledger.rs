@@ -1,6 +1,5 @@
-//! What people know by now: which services are down, and what they heard so often that more of it would only be noise. A service
-//! that is down is told once, then each hour, and once more when it is back. The limit of one subject holds back no other.
-//! Not here: words (title, compose), which of two nodes tells (turn).
+//! Tracks outages and rate-limits notifications, separately for each topic. An outage is reported when it begins, then
+//! hourly, and when it ends.
 
 use super::gather::{Batch, Happened};
 use super::subject::Subject;
@@ -14,34 +13,35 @@ use systole_core::{Event, NodeName, NodeState, Status};
 use tokio::time::Instant;
 
 const HOUR: Duration = Duration::from_secs(3600);
-/// Notices about one subject within an hour.
+/// The limit on notifications per topic and hour.
 const FEW: usize = 3;
-/// While something is down, it is looked at again after this time.
+/// The interval for polling the status during an outage.
 const LOOK: Timer = Timer::new("notification-outage-poll", Duration::from_secs(5));
-/// A service that nobody has may be on its way from one node to the other, and one that somebody tries to start may be slow.
+/// The grace periods before an outage is reported: `SURE` for a group that may be moving, `SLOW` for one that is
+/// starting.
 const SURE: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(60);
-/// What fails again and again is tried each ten seconds, and runs for some of them: it is back when it has run this long.
+/// A group counts as recovered after running this long. A failing one is retried every ten seconds and may run briefly.
 const STEADY: Timer = Timer::new("notification-recovered", Duration::from_secs(20));
-/// The same where it went down again within the hour.
+/// Replaces `STEADY` if the group went down again within the hour.
 const STEADIER: Duration = Duration::from_secs(300);
-/// A node that stays away this long does not flap, so no limit holds that back.
+/// A node that stays down this long is not flapping, and is reported despite the rate limit.
 const STAYS_AWAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 struct Outage {
     since: Instant,
     told: Option<Instant>,
-    /// From when on somebody serves it again.
+    /// When the group started running again.
     back: Option<Instant>,
 }
 
-/// What was told of one subject within the hour, and what was held back since.
+/// The rate limit state of one topic: the notifications of the last hour, and the suppressed events.
 #[derive(Debug, Default)]
 struct Lately {
     at: VecDeque<Instant>,
     held: Batch,
-    /// A node whose going was held back, and when that is told if it is still away.
+    /// A node whose loss was suppressed, and when to report it if it is still down.
     away: Option<(NodeName, Instant)>,
 }
 
@@ -54,20 +54,20 @@ impl Lately {
     }
 }
 
-/// What is to be told now.
+/// The content of a notification that is due.
 #[derive(Debug, Clone, Default)]
 pub struct Telling {
     pub batch: Batch,
-    /// All groups that people know to be down, and for how many milliseconds.
+    /// All groups reported as down, with their downtime in milliseconds.
     pub down: BTreeMap<String, u64>,
-    /// Those that are served again, and for how long they were not.
+    /// The recovered groups, with their downtime in milliseconds.
     pub back: BTreeMap<String, u64>,
-    /// What became of nodes that are gone.
+    /// A description of each lost node, such as "beta is dead".
     pub gone: BTreeMap<NodeName, String>,
-    /// What of it another node may tell as well, by digests; `alone`: there is more.
+    /// The digests of the topics that a peer may report too. `alone` is true if there are also local topics.
     pub shared: Vec<u32>,
     pub alone: bool,
-    /// Whatever another node has told since then covers it. Nothing: there is nothing to tell.
+    /// A peer's notification after this time makes ours redundant. `None` if there is nothing to send.
     pub since: Option<Instant>,
 }
 
@@ -80,7 +80,7 @@ impl Telling {
         self.since = Some(self.since.map_or(since, |first| first.min(since)));
     }
 
-    /// Is that group part of it?
+    /// Returns true if the notification concerns this group.
     pub fn concerns(&self, key: &str) -> bool {
         let group = Subject::Group(key.to_owned());
         self.tells(&group, "down")
@@ -93,31 +93,33 @@ impl Telling {
     }
 }
 
-/// This moment, and the one at which what is judged began.
+/// The current time, and the start time of the batch.
 #[derive(Debug, Clone, Copy)]
 pub struct Now {
     pub at: Instant,
     pub began: Instant,
 }
 
+/// The outages and rate limits that decide which notifications are sent.
 #[derive(Debug)]
 pub struct Ledger {
     me: NodeName,
-    /// Groups that nobody serves.
+    /// The groups that are down.
     outages: BTreeMap<String, Outage>,
-    /// When people were last told that a group is back.
+    /// When each group's recovery was last reported.
     over: BTreeMap<String, Instant>,
     lately: BTreeMap<Subject, Lately>,
     gone: BTreeMap<NodeName, String>,
 }
 
 impl Ledger {
+    /// Creates the empty state for node `me`.
     pub fn new(me: NodeName) -> Ledger {
         let (outages, over, lately, gone) = Default::default();
         Ledger { me, outages, over, lately, gone }
     }
 
-    /// When it has to look again, whatever happens.
+    /// Returns when to evaluate again even without new events.
     pub fn due(&self, now: Instant) -> Option<Instant> {
         let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
         let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
@@ -125,7 +127,7 @@ impl Ledger {
         free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + LOOK.get())).min()
     }
 
-    /// What is to be told, by what has happened, how it stands, and what people know.
+    /// Decides what to send, from the new events, the current status and the earlier notifications.
     pub fn judge(&mut self, now: Now, batch: Batch, status: Option<&Status>) -> Option<Telling> {
         self.remember_gone(&batch, status);
         let mut telling = Telling::default();
@@ -136,7 +138,7 @@ impl Ledger {
                     self.unserved(now, &group.key, Duration::ZERO, &mut telling);
                 }
                 Stands::Down => self.unserved(now, &group.key, SURE, &mut telling),
-                // A service that is slow to fail is nearly always being tried.
+                // A service that fails slowly is almost always in the starting state.
                 Stands::Tried if batch.failed_to_start(&group.key) => {
                     self.unserved(now, &group.key, Duration::ZERO, &mut telling);
                 }
@@ -172,13 +174,13 @@ impl Ledger {
         }
     }
 
-    /// Nobody serves it. It is told when that has lasted this long.
-    fn unserved(&mut self, now: Now, key: &str, patience: Duration, telling: &mut Telling) {
+    /// Records that a group is down, and reports it once the grace period has passed.
+    fn unserved(&mut self, now: Now, key: &str, grace: Duration, telling: &mut Telling) {
         let new = || Outage { since: now.began, told: None, back: None };
         let outage = self.outages.entry(key.to_owned()).or_insert_with(new);
         outage.back = None;
         let (due, since) = match outage.told {
-            None => (outage.since + patience, outage.since),
+            None => (outage.since + grace, outage.since),
             Some(told) => (told + HOUR, told + HOUR / 2),
         };
         if now.at >= due {
@@ -199,13 +201,13 @@ impl Ledger {
             telling.covers(&Subject::Group(key.to_owned()), "back", since);
             self.over.insert(key.to_owned(), now.at);
         }
-        // Where nobody heard that it was down, what has happened tells that it runs.
+        // An unreported outage needs no recovery message; the start event is enough.
         self.outages.remove(key);
     }
 
-    /// Holds back what people have heard often enough, and brings it with the next news of its subject.
+    /// Applies the rate limit. Suppressed events are sent with the next notification on their topic.
     fn choose(&mut self, now: Now, mut batch: Batch, telling: &mut Telling) {
-        // That a service which is down could not be started is no other news, also before people know that it is down.
+        // Findings about a group that is down add nothing to its outage, even one that is not reported yet.
         let is_down = |key: &String| self.outages.contains_key(key);
         batch.events.retain(|one| !matches!(&one.about, Subject::HereOf(key, _) if is_down(key)));
         let taken_over = batch.news().any(|one| one.gone().is_some()) && batch.news().any(|one| is_taken(&one.fact));
@@ -221,7 +223,7 @@ impl Ledger {
             };
             let lately = self.lately.entry(subject.clone()).or_default();
             lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
-            // No limit holds back a takeover, a split brain, or a node that stays away.
+            // Failovers, split brains and nodes that stay down bypass the rate limit.
             let takeover = taken_over && news.peek().is_some() && outage.is_none_or(|outage| outage.back.is_some());
             let split = news.any(|one| matches!(one.fact, Fact::Event(Event::BothHold { .. })));
             let away =
@@ -232,7 +234,8 @@ impl Ledger {
                 lately.at.push_back(now.at);
                 lately.away = None;
                 telling.batch.append(std::mem::take(&mut lately.held));
-                // Other news of the group, told by the other node, does not stand in for a split brain.
+                // A split brain has its own digest, so that a peer's other notification about the group cannot suppress
+                // it.
                 if split || !told {
                     telling.covers(subject, if split { "both" } else { state_of(subject, &batch) }, now.began);
                 }
@@ -240,7 +243,8 @@ impl Ledger {
             }
         }
         telling.batch.more += batch.more;
-        // Details of a subject without news are dropped. If they were held, they would become a notice of their own.
+        // Drop the details of topics without a notable event. If kept, they would later cause a notification of their
+        // own.
         for happened in batch.events.into_iter().filter(|one| subjects.contains(&one.about)) {
             if chosen.contains(&happened.about) {
                 telling.batch.push(happened);
@@ -253,7 +257,8 @@ impl Ledger {
     }
 }
 
-/// The peer's notification of a lost witness does not stand in for that of its return.
+/// Returns the state for a topic's digest, so that a peer's report of a lost witness does not suppress that of its
+/// return.
 fn state_of(subject: &Subject, batch: &Batch) -> &'static str {
     let last = batch.news().filter(|one| one.about == *subject).max_by_key(|one| one.last_ms);
     if *subject == Subject::Quorum && last.is_some_and(|one| one.weight == Weight::Trouble) { "lost" } else { "" }
@@ -263,7 +268,7 @@ fn is_taken(fact: &Fact) -> bool {
     matches!(fact, Fact::Event(Event::Group { change: GroupChange::Acquired, .. }))
 }
 
-/// Does what has happened say why nobody serves that group?
+/// Returns true if the batch contains a cause for the group's outage.
 fn explains(batch: &Batch, key: &str) -> bool {
     use GroupChange::{Blocked, Failed, LeftFailed};
     batch.news().any(|one| match &one.fact {

@@ -1,5 +1,5 @@
-//! Notices: everybody named in ha.cf (`#@ notify`), and the script `rc.d/notice`, hears once of each thing that happens.
-//! Nothing here can delay the work: events go into a queue. Not here: `MailTo` in haresources, which tells of one group.
+//! Sends one notification per incident to each `#@ notify` receiver and to the script `rc.d/notice`. Events are queued,
+//! so notifications never delay a failover. The `MailTo` resource is separate.
 
 mod compose;
 mod deliver;
@@ -42,16 +42,16 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 use turn::Elsewhere;
 
-/// In `rc.d`, as `status`.
+/// The name of the notification script in `rc.d`.
 pub const SCRIPT: &str = "notice";
-/// Events that wait to be put into words.
+/// The length of the event queue.
 const EVENTS: usize = 1024;
-/// Notices that wait for one receiver.
+/// The queue length per receiver.
 const QUEUE: usize = 16;
-/// Heart answers at once, or not at all.
+/// The timeout of a status request. A healthy heart process responds immediately.
 const STATUS_WITHIN: Duration = Duration::from_secs(2);
 
-/// The queue to all that.
+/// The handle to the notification task.
 #[derive(Debug)]
 pub struct Notices {
     /// `None` once closed.
@@ -62,16 +62,16 @@ pub struct Notices {
     reports: UnboundedSender<Report>,
 }
 
-/// What the queue brings.
+/// An input of the notification task.
 #[derive(Debug)]
 enum News {
-    /// Something happened at that moment, by the wall clock.
+    /// A local event, with its Unix time in milliseconds.
     Here(u64, Fact),
-    /// Another node has told people of these things.
+    /// The digests of topics that a peer has delivered.
     Elsewhere(Vec<u32>),
 }
 
-/// The receivers of notices.
+/// The receivers of notifications.
 #[derive(Debug, Clone)]
 pub struct Ways {
     all: Arc<Vec<Way>>,
@@ -79,6 +79,7 @@ pub struct Ways {
 }
 
 impl Ways {
+    /// Collects the `#@ notify` receivers and the notification script.
     pub fn new(configuration: &Configuration, mailer: &Mailer) -> Ways {
         let script = Way::Script {
             path: configuration.directory.join("rc.d").join(SCRIPT),
@@ -95,7 +96,7 @@ impl Ways {
         Ways { all: Arc::new(named.chain([script]).collect()), words: Arc::new(Words::new(configuration)) }
     }
 
-    /// Sends a test to all at once and waits for what comes of it.
+    /// Sends a test notification to all receivers concurrently, and returns the results.
     pub async fn test(&self) -> Vec<Delivered> {
         let notice = Arc::new(compose::trial(&self.words, wall_ms()));
         let there = self.all.iter().filter(|way| way.exists()).cloned();
@@ -115,7 +116,7 @@ impl Ways {
     }
 }
 
-/// How the rest of hands is reached.
+/// The channels to the rest of the hands process.
 #[derive(Debug)]
 pub struct Reach {
     pub asker: Sender<Request>,
@@ -125,7 +126,7 @@ pub struct Reach {
 }
 
 impl Notices {
-    /// Begins to wait for news.
+    /// Starts the notification task.
     pub fn start(ways: Ways, reach: Reach) -> Notices {
         let (news, queue) = channel(EVENTS);
         let (ending, ends) = watch::channel(false);
@@ -141,26 +142,27 @@ impl Notices {
         Notices { news: Some(news), ending, teller, ways, reports }
     }
 
+    /// Returns the receivers.
     pub fn ways(&self) -> Ways {
         self.ways.clone()
     }
 
-    /// Notes what was told; never waits.
+    /// Queues an event. Never blocks.
     pub fn told(&self, at_ms: u64, fact: Fact) {
         self.hear(News::Here(at_ms, fact));
     }
 
-    /// Another node has told people of these things.
+    /// Records the topics that a peer has delivered.
     pub fn told_elsewhere(&self, digests: Vec<u32>) {
         self.hear(News::Elsewhere(digests));
     }
 
     fn hear(&self, news: News) {
-        // More than that at once would be no notice that anybody reads.
+        // Drop the event if the queue is full: no readable notification could contain that many.
         let _ = self.news.as_ref().map(|queue| queue.try_send(news));
     }
 
-    /// Tells what was not told yet, and waits for it at most `within`.
+    /// Sends all pending notifications, waiting at most `within`.
     pub async fn close(&mut self, within: Duration) {
         self.news = None;
         self.ending.send_replace(true);
@@ -172,7 +174,7 @@ impl Notices {
     }
 }
 
-/// Puts events together and hands the notices out.
+/// Batches events and dispatches the notifications to the receivers' queues.
 struct Teller {
     words: Arc<Words>,
     ways: Arc<Vec<Way>>,
@@ -180,7 +182,7 @@ struct Teller {
     gather: Gather,
     ledger: Ledger,
     elsewhere: Elsewhere,
-    /// Left to another node until then.
+    /// Deferred notifications, each with the time until which a peer may send it instead.
     left: Vec<(Instant, Telling)>,
 }
 
@@ -216,7 +218,7 @@ impl Teller {
                 }
             }
         }
-        // Heart answers nobody any more, and no other node is waited for.
+        // On shutdown no status is available, and there is no time to wait for a peer.
         if let Some((began, batch)) = self.gather.take()
             && let Some(telling) = self.ledger.judge(Now { at: Instant::now(), began }, batch, None)
         {
@@ -231,10 +233,10 @@ impl Teller {
         }
     }
 
-    /// Whatever is due.
+    /// Dispatches the notifications that are due.
     async fn tell(&mut self, queues: &Queues) {
         let gathered = self.gather.due().filter(|due| *due <= Instant::now()).and_then(|_| self.gather.take());
-        // People hear what has happened, whether heart says how it stands or not.
+        // Events are reported even if the status is unavailable.
         let status = self.status().await;
         let status = status.as_deref();
         let (began, batch) = gathered.unwrap_or_else(|| (Instant::now(), Batch::default()));
@@ -257,7 +259,7 @@ impl Teller {
         for (way, queue) in queues.iter().filter(|(way, _)| way.exists()) {
             if queue.try_send(Arc::clone(&notice)).is_err() {
                 let text = format!("{QUEUE} notifications are already queued for {way}; dropped: {}", notice.title);
-                // A closed channel means that hands ends.
+                // The channel closes when the process exits.
                 let _ = self.reach.reports.send(Report::Note { level: Level::Error, text });
             }
         }

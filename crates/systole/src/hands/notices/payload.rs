@@ -1,5 +1,4 @@
-//! A notice in the format of each chat service: within its size limit, and with no text that becomes markup or calls people.
-//! Not here: the call itself (hook), which service an address belongs to (systole-config).
+//! Formats a notification for each chat service, within its size limit and with markup and mentions escaped.
 
 use super::compose::{Notice, shortened};
 use serde_json::{Value, json};
@@ -9,7 +8,7 @@ use systole_config::{Hook, HookFormat};
 /// attachment of more.
 const USUAL: usize = 3900;
 const DISCORD: usize = 2000;
-/// Invisible. It takes a mention apart where no escape does.
+/// A zero-width space, which breaks up a mention where the service has no escape.
 const ZERO_WIDTH: char = '\u{200b}';
 
 /// One POST.
@@ -20,6 +19,7 @@ pub struct Payload {
     pub body: String,
 }
 
+/// Builds the request in the webhook's format.
 pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
     let (title, details) = (notice.title.as_str(), notice.details());
     match hook.format {
@@ -29,7 +29,7 @@ pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
             json(hook, &json!({ "text": shortened(&text, USUAL), "mrkdwn": false }))
         }
         HookFormat::Mattermost => {
-            // A name within a word, as in a mail address or a unit, calls nobody.
+            // An @ inside a word, as in a mail address or unit name, is not a mention.
             let text = markdown(notice).replace(" @", &format!(" @{ZERO_WIDTH}"));
             whole(hook, notice, [("text", json!(shortened(&text, USUAL)))])
         }
@@ -38,7 +38,7 @@ pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
             whole(hook, notice, [("type", json!("message")), ("summary", json!(title)), ("attachments", json!([card]))])
         }
         HookFormat::GoogleChat => {
-            // It has no escapes, and refuses every field that it does not know.
+            // Google Chat has no escapes, and rejects unknown fields.
             let plain = |text: &str| text.replace('`', "'").replace('<', &format!("<{ZERO_WIDTH}"));
             let details = shortened(&plain(details), USUAL);
             json(hook, &json!({ "text": format!("{}\n```\n{details}\n```", plain(title)) }))
@@ -53,7 +53,7 @@ pub fn payload(hook: &Hook, notice: &Notice) -> Payload {
             Payload { url: hook.url(), headers, body: shortened(details, USUAL) }
         }
         HookFormat::Gotify => {
-            // Its app makes a sound from 4 on, and vibrates from 8 on.
+            // The Gotify app plays a sound from priority 4, and vibrates from 8.
             let priority = if notice.urgent { 8 } else { 5 };
             whole(hook, notice, [("message", json!(details)), ("priority", json!(priority))])
         }
@@ -64,7 +64,8 @@ fn json(hook: &Hook, body: &Value) -> Payload {
     Payload { url: hook.url(), headers: vec!["Content-Type: application/json".to_owned()], body: body.to_string() }
 }
 
-/// The plain JSON with further fields. An address that only looks like this service may lead to somebody's own program.
+/// Adds fields to the generic JSON payload, because a URL that looks like this service's may lead to a user's own
+/// program.
 fn whole<const N: usize>(hook: &Hook, notice: &Notice, fields: [(&str, Value); N]) -> Payload {
     let mut body = json!(notice);
     for (name, value) in fields {
@@ -95,17 +96,17 @@ fn card(notice: &Notice) -> Value {
 
 fn discord(mut hook: Hook, notice: &Notice) -> Payload {
     hook.path = hook.path.trim_end_matches("/slack").to_owned();
-    // Without this it also answers 204 for a message that it drops.
+    // Without `wait`, Discord returns 204 even for a message that it drops.
     if !hook.has("wait") {
         hook.query.push("wait=true".to_owned());
     }
     json(&hook, &json!({ "content": shortened(&markdown(notice), DISCORD), "allowed_mentions": { "parse": [] } }))
 }
 
-/// One form of the parameters in the address, which name the chat, and the text.
+/// Builds a form from the text and the URL's query parameters, which identify the chat.
 fn telegram(mut hook: Hook, notice: &Notice) -> Payload {
     let mut form = std::mem::take(&mut hook.query);
-    // Examples that people copy have both. With a parse mode a single underscore gets the message refused.
+    // URLs copied from examples contain both. With a parse mode, a single underscore gets the message rejected.
     form.retain(|pair| !pair.starts_with("text=") && !pair.starts_with("parse_mode="));
     let encoded =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("%{byte:02X}") };

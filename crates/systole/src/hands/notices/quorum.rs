@@ -1,10 +1,11 @@
-//! The loss and the return of the witness are one notification each, though two events report them: its health, and whether its
-//! vote counts. Not here: which node sends it (turn.rs).
+//! Reports the loss and the return of the witness once each, although both a health event and a quorum rule event
+//! announce them.
 
 use crate::hands::news::Weight;
 use systole_core::readiness::Safeguard;
 use systole_core::{Event, Rule};
 
+/// Tracks whether the witness is unhealthy or has no vote.
 #[derive(Debug, Default)]
 pub struct QuorumNews {
     unhealthy: bool,

@@ -1,25 +1,26 @@
-//! What a piece of news is about: a limit counts for one subject, and of two nodes that both know of one only one tells.
-//! Not here: who tells (turn.rs).
+//! The topic of an event. Rate limits and deduplication between nodes work per topic.
 
 use crate::hands::news::Fact;
 use systole_core::readiness::Safeguard;
 use systole_core::{Event, GroupId, NodeName};
 
+/// The topic of an event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// A group, by its key.
     Group(String),
-    /// Something else between the nodes, in words that all of them would choose.
+    /// Any other topic that several nodes see, with a key that is the same on all of them.
     Between(String),
     /// The witness, or the vote of a third node.
     Quorum,
-    /// What this node alone knows.
+    /// A topic that only this node sees.
     Here(String),
-    /// The same of a group: its key, and what it is about.
+    /// A local finding about a group: the group's key and the finding's identifier.
     HereOf(String, String),
 }
 
 impl Subject {
+    /// Returns the topic of an event on node `me`.
     pub fn of(fact: &Fact, me: &NodeName) -> Subject {
         let event = match fact {
             Fact::Event(event) => event,
@@ -60,7 +61,8 @@ impl Subject {
         }
     }
 
-    /// The same on all nodes that may tell of it; nothing where that is this one alone. `state`: how it is with it.
+    /// Returns a digest of the topic and its `state` that is equal on all nodes and versions, or `None` for a local
+    /// topic.
     pub fn digest(&self, state: &str) -> Option<u32> {
         match self {
             Subject::Group(text) | Subject::Between(text) => Some(GroupId::of_key(&format!("{state} {text}")).0),

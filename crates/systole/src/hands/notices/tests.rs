@@ -1,4 +1,4 @@
-//! What people are told, by nodes that live in virtual time and hear each other.
+//! Tests the notifications of two connected nodes in virtual time.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod chats;
@@ -38,7 +38,7 @@ fn words(me: &str) -> Words {
     Words::new(&configuration)
 }
 
-/// One node: what it is told, how it stands, and what people hear of it.
+/// The notification task of one node, with a fake status and a test receiver.
 struct Node {
     notices: Notices,
     status: Arc<Mutex<Status>>,
@@ -47,7 +47,7 @@ struct Node {
     found: watch::Sender<Picture>,
 }
 
-/// Alpha has the shop.
+/// Creates a node of a cluster in which alpha runs the group shop.
 fn node(me: &str) -> Node {
     let (ear, heard) = unbounded_channel();
     let (asker, mut asked) = channel::<Request>(8);
@@ -84,13 +84,13 @@ impl Node {
         change(&mut self.status.lock().unwrap());
     }
 
-    /// The first lines of what people heard since the last time.
+    /// Returns the titles delivered since the last call.
     fn titles(&mut self) -> Vec<String> {
         std::iter::from_fn(|| self.heard.try_recv().ok()).map(|notice| notice.title).collect()
     }
 }
 
-/// Lets time pass, and carries the words between the nodes.
+/// Advances time while forwarding messages between the nodes.
 async fn pass(span: Duration, alpha: &mut Node, beta: &mut Node) {
     let end = Instant::now() + span;
     while Instant::now() < end {
@@ -104,7 +104,7 @@ async fn pass(span: Duration, alpha: &mut Node, beta: &mut Node) {
     }
 }
 
-/// Nobody serves the shop, and this node cannot start it.
+/// Marks shop as down and failed on this node.
 fn fails(status: &mut Status) {
     let group = &mut status.groups[0];
     (group.here, group.fitness) = (ClaimState::Idle, Fitness::Failed);
@@ -145,7 +145,7 @@ async fn a_failover_is_one_notice_that_says_what_to_do() {
     }
     beta.stands(dead);
     beta.stands(|status| status.groups[0].starting = vec![name("beta")]);
-    // The start of a service may take long; the notice waits for it.
+    // The notification waits for a slow start to finish.
     sleep(20 * SECOND).await;
     assert!(beta.titles().is_empty());
     beta.told(group(GroupChange::Acquired, "alpha is dead"));
@@ -190,7 +190,7 @@ async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
     let told = beta.heard.recv().await.unwrap().title;
     assert_eq!(told, "shop is down: alpha is dead, and nothing is started during maintenance");
 
-    // Something else is told meanwhile.
+    // Unrelated events during the outage.
     beta.told(silent("alpha", "eth0"));
     let full = Finding::new(FindingKind::DiskSpace, "the disk is full");
     beta.found.send_modify(|picture| assert!(picture.add(full.clone())));
@@ -217,7 +217,7 @@ async fn a_daemon_that_died_was_not_stopped() {
     }
 }
 
-/// Both try to start it every ten seconds, and cannot.
+/// Lets both nodes fail to start shop every ten seconds.
 async fn in_vain(span: Duration, alpha: &mut Node, beta: &mut Node) {
     let end = Instant::now() + span;
     while Instant::now() < end {
@@ -252,7 +252,7 @@ async fn what_fails_everywhere_is_told_once_each_hour_and_holds_back_no_other_ne
     assert!(told.len() == 2 && told[0].starts_with("shop is down for 1 h: "), "{told:?}");
     assert!(beta.titles().is_empty());
 
-    // It runs for a moment, and then for good.
+    // The group runs briefly, fails again, and then recovers.
     alpha.stands(|status| runs_on(status, "beta"));
     beta.stands(|status| runs_on(status, "beta"));
     pass(5 * SECOND, &mut alpha, &mut beta).await;
@@ -343,7 +343,7 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
     let group = status.groups[0].clone();
     let other = |number: usize| {
         let key = format!("IPaddr2::10.9.{}.{}/24/eth0:{number}", number / 200, number % 200);
-        // Each has a trouble of its own, so they share no sentence.
+        // Each group has a different problem, so none are merged.
         systole_core::status::GroupStatus { left_failed: Some(key.clone()), key, owners: Vec::new(), ..group.clone() }
     };
     status.groups = (0..600).map(other).collect();

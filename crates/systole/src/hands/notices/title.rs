@@ -1,5 +1,5 @@
-//! The first line of a notice, which many read and nothing more: how it stands, the worst first, and then what has moved.
-//! Not here: the rest of the notice (compose).
+//! Builds the title of a notification, which is all that many people read: the worst problems first, then the groups
+//! that moved.
 
 use super::gather::{Batch, Happened};
 use super::ledger::Telling;
@@ -11,11 +11,12 @@ use systole_core::output::GroupChange;
 use systole_core::status::GroupStatus;
 use systole_core::{Event, Fitness, NodeName, Status};
 
-/// More would fit on no phone.
+/// The most clauses in a title, so that it fits on a phone.
 const PARTS: usize = 3;
-/// What is down for less has just gone down.
+/// The title gives the duration of an outage from this length on.
 const LONG_MS: u64 = 600_000;
 
+/// Builds the title, which is also the mail subject.
 pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> String {
     let mut parts = Vec::new();
     let mut told: Vec<&str> = Vec::new();
@@ -48,7 +49,8 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
     parts.join("; ")
 }
 
-/// An address of ours that another machine has too. In a split brain each node takes the other one for dead, and only this tells.
+/// Returns a service address with an unresolved conflict. This is the only sign of a split brain while each node
+/// considers the other dead.
 pub fn contested(batch: &Batch) -> Option<&String> {
     batch.events.iter().rev().find_map(|one| match &one.fact {
         Fact::Event(Event::AlsoAnswers { address, over, .. }) => Some((!*over).then_some(address)),
@@ -56,13 +58,13 @@ pub fn contested(batch: &Batch) -> Option<&String> {
     })?
 }
 
-/// Where it runs: " on beta".
+/// Returns the active node of a group as " on beta", or an empty string.
 fn place(key: &str, status: Option<&Status>) -> String {
     let group = status.and_then(|status| status.groups.iter().find(|group| group.key == key));
     group.and_then(|group| group.owners.first()).map(|node| format!(" on {node}")).unwrap_or_default()
 }
 
-/// Whatever else has happened: the groups that nobody serves, those with the same reason together.
+/// Describes the groups that are down, with one clause per reason.
 fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec<&'a str>) -> Vec<String> {
     let is_down = |group: &&GroupStatus| match stands(group, &status.node) {
         Stands::Served => false,
@@ -71,7 +73,7 @@ fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec
     };
     let mut by_reason: BTreeMap<String, Vec<&'a str>> = BTreeMap::new();
     for group in status.groups.iter().filter(is_down) {
-        // During the next try the status has forgotten that the last one failed.
+        // During a retry, the status no longer shows that the last start failed.
         let fitness = if telling.batch.failed_to_start(&group.key) { Fitness::Failed } else { group.fitness };
         let why = why_down(&GroupStatus { fitness, ..group.clone() }, status, &telling.gone);
         let long = telling.down.get(&group.key).filter(|ms| **ms >= LONG_MS);
@@ -86,7 +88,7 @@ fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec
     by_reason.iter().filter_map(line).collect()
 }
 
-/// What came to this node, and why.
+/// Describes the groups that started on this node, and why.
 fn moved(telling: &Telling, told: &[&str], words: &Words) -> Option<String> {
     let (batch, me) = (&telling.batch, &words.me);
     let mut keys: Vec<&str> = Vec::new();
@@ -108,16 +110,18 @@ fn moved(telling: &Telling, told: &[&str], words: &Words) -> Option<String> {
     })
 }
 
-/// The node that has gone within this notice, and how.
+/// Describes the first node that was lost in this batch.
 fn gone(telling: &Telling) -> Option<&String> {
     telling.batch.events.iter().find_map(|one| telling.gone.get(one.gone()?))
 }
 
-/// No group has moved, and all are served.
+/// Returns the title when no group has moved or is down.
 fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> String {
     let batch = &telling.batch;
     let lasts = |one: &Happened| batch.end_of(one).is_none();
-    if let Some(gone) = gone(telling).filter(|_| batch.news().any(|one| one.gone().is_some() && lasts(one))) {
+    if let Some(gone) = gone(telling)
+        && batch.news().any(|one| one.gone().is_some() && lasts(one))
+    {
         let groups = || status.into_iter().flat_map(|status| &status.groups);
         let run_on = |node: &NodeName| {
             let is_there = |group: &&GroupStatus| {
@@ -129,17 +133,17 @@ fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
         let places: String = [&words.me].into_iter().chain(telling.gone.keys()).filter_map(run_on).collect();
         return format!("{gone}{places}");
     }
-    // The worst that lasts, and of these the first. A trouble that is over is told by its end.
+    // Pick the earliest of the worst unresolved events. For a resolved problem, show its resolution.
     let worst = batch.events.iter().rev().max_by_key(|one| (one.weight > Weight::Detail, lasts(one), one.weight));
     match worst.map(|one| batch.end_of(one).unwrap_or(one)) {
-        // It speaks of its own machine as "here".
+        // Findings say "this node", so add its name.
         Some(Happened { fact: Fact::Found(_) | Fact::Mended(_), text, .. }) => format!("{}: {text}", words.me),
         Some(one) => one.text.clone(),
         None => String::new(),
     }
 }
 
-/// Groups as people call them: nothing for none, and no more than a line can hold.
+/// Joins the display names of groups, abbreviating a long list. Returns `None` for an empty one.
 fn several(keys: &[&str], words: &Words) -> Option<String> {
     let names: Vec<&str> = keys.iter().map(|key| words.group(key)).collect();
     match &names[..] {

@@ -1,6 +1,5 @@
-//! Which of the nodes tells what more than one of them knows: the one that has the service, or else the first in ha.cf. The others wait
-//! whether it does, as its notices may not get out, and tell it themselves if no word of it comes.
-//! Not here: what is told (ledger), the words between nodes (asides).
+//! Chooses which node reports an event that several nodes see: the active node, or else the first in ha.cf. The others
+//! wait, and send the notification themselves unless that node confirms delivery.
 
 use super::ledger::Telling;
 use crate::hands::news::Fact;
@@ -12,15 +11,15 @@ use systole_core::status::Period;
 use systole_core::{Event, NodeState, Status};
 use tokio::time::Instant;
 
-/// The head start of the other node: longer than a notice takes, shorter than anybody would notice.
+/// The preferred node's head start: longer than a delivery, but too short to matter to an operator.
 const LEFT: Timer = Timer::new("notification-head-start", Duration::from_secs(15));
-/// A node that has just started does not know how long a service was down; the other one may.
+/// A node with less uptime defers to its peer, which may know better how long a service was down.
 const YOUNG_MS: u64 = 300_000;
 const LEFT_BY_THE_YOUNG: Timer = Timer::new("notification-after-start", Duration::from_secs(20));
-/// Words of others that are remembered: of an hour, and no more than that.
+/// The limits on the number and age of remembered digests.
 const KEPT: (usize, Duration) = (10_000, Duration::from_secs(3600));
 
-/// How long this node leaves it to another one.
+/// Returns how long this node waits for a peer to send the notification.
 pub fn left(telling: &Telling, status: &Status) -> Duration {
     let others = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
     let mut able = others.filter(|node| node.systole == Some(true) && node.hears_us != Some(false)).peekable();
@@ -39,15 +38,16 @@ pub fn left(telling: &Telling, status: &Status) -> Duration {
     if serves(&status.node) || !able.any(|node| serves(&node.name)) && first.is_some_and(|node| node.me) {
         return young;
     }
-    // Of two that have both just been started one is still the first.
+    // The delays add up, so that one of two freshly started nodes still goes first.
     young + LEFT.get()
 }
 
-/// What other nodes have told people, by digests, and when we heard so.
+/// The digests of the topics that peers have delivered, and when they confirmed it.
 #[derive(Debug, Default)]
 pub struct Elsewhere(BTreeMap<u32, Instant>);
 
 impl Elsewhere {
+    /// Records the digests that a peer has confirmed.
     pub fn heard(&mut self, now: Instant, all: Vec<u32>) {
         let (most, span) = KEPT;
         self.0.retain(|_, at| now.duration_since(*at) < span);
@@ -55,7 +55,7 @@ impl Elsewhere {
         self.0.extend(all.into_iter().take(room).map(|digest| (digest, now)));
     }
 
-    /// All of it was told since it began.
+    /// Returns true if peers have reported every topic of the draft since its events began.
     pub fn covers(&self, telling: &Telling) -> bool {
         let told = |digest| self.0.get(digest).is_some_and(|at| telling.since.is_some_and(|since| *at >= since));
         !telling.alone && telling.shared.iter().all(told)

@@ -1,4 +1,4 @@
-//! Files of the recording: one a head, the oldest make room, a place that cannot be written is told once.
+//! Tests the rotation of recordings and the handling of write failures.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{FILES, Record};

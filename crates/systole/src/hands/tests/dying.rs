@@ -1,4 +1,4 @@
-//! What hands does when heart has died without a word.
+//! Tests the hands process after a crash of the heart process.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{Heart, Script, job, log};
@@ -84,7 +84,7 @@ async fn heart_gone_during_the_first_look_releases_too() {
     let script = Script { gate: Some(Arc::new(Notify::new())), ..Script::default() };
     let mut heart = Heart::start(script).await;
     let (other, _kept) = UnixStream::pair().unwrap();
-    // The lock is taken when the control socket is served: only then the look has begun.
+    // The control socket appears once the lock is held and the inspection has begun.
     drop(heart.control().await);
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (_dir, done) = heart.ended().await;

@@ -1,41 +1,45 @@
-//! When frames need not wake heart, but wait for its timer. A wake-up costs more than all that is done with a frame.
-//! Not here: the waiting itself (waiting.rs).
+//! Decides when received frames can wait for the next timer instead of waking the process. A wake-up costs more than
+//! processing a frame.
 
 use std::time::Duration;
 
-/// News waits for up to one keepalive during a doze, so only fast beats allow one.
+/// Batching delays frames by up to one keepalive, so it is used only with fast heartbeats.
 const KEEPALIVE_MAX: Duration = Duration::from_millis(20);
-/// This many steady frames in a row show that nobody is late and nothing is under way.
+/// This many consecutive steady frames show that no node is late and no state is changing.
 const STEADY: u32 = 40;
-/// In a flood, about this many refused frames are read at once. A socket holds several times as many, so no beat is pushed out.
+/// In a flood, about this many rejected frames are read at once. A socket buffers several times more, so no heartbeat
+/// is lost.
 const BATCH: u32 = 50;
 const NAP_MAX_NS: u64 = 5_000_000;
-/// Fewer than a batch in this time are no flood.
+/// A batch of rejected frames within this time counts as a flood.
 const FLOOD_NS: u64 = 100_000_000;
 
+/// Tracks whether traffic is steady enough, or heavy enough, to be read in batches.
 #[derive(Debug)]
 pub struct Doze {
     fast: bool,
-    /// Steady frames heard since the last one, heard or said, that was not.
+    /// The number of frames received since the last unsteady frame in either direction.
     steady: u32,
-    /// Refused frames of the present batch, when it began, and how long the one before took.
+    /// The rejected frames in the current batch, its start time, and the duration of the previous batch.
     refused: u32,
     batch_ns: u64,
     took_ns: u64,
 }
 
 impl Doze {
+    /// Starts with batching off.
     pub fn new(keepalive: Duration) -> Doze {
         Doze { fast: keepalive <= KEEPALIVE_MAX, steady: 0, refused: 0, batch_ns: 0, took_ns: u64::MAX }
     }
 
+    /// Records a sent frame.
     pub fn said(&mut self, steady: bool) {
         if !steady {
             self.steady = 0;
         }
     }
 
-    /// `steady` is nothing for a frame that was refused.
+    /// Records a received frame. `steady` is `None` if it was rejected.
     pub fn heard(&mut self, steady: Option<bool>, at_ns: u64) {
         self.steady = if steady == Some(true) { self.steady.saturating_add(1) } else { 0 };
         self.refused += u32::from(steady.is_none());
@@ -44,9 +48,9 @@ impl Doze {
         }
     }
 
-    /// Until when frames may wait, unless something else wakes heart before. Nothing while each frame must wake it.
+    /// Returns until when frames may wait in the socket, or `None` if each must wake the process.
     pub fn until_ns(&self, now_ns: u64) -> Option<u64> {
-        // The flood is over as soon as a batch is overdue. Otherwise one dense burst would have heart spin in short naps.
+        // The flood ends once a batch is overdue. Otherwise one dense burst would cause endless short sleeps.
         if self.took_ns < FLOOD_NS && now_ns.saturating_sub(self.batch_ns) < 2 * self.took_ns {
             return Some(now_ns + self.took_ns.min(NAP_MAX_NS));
         }

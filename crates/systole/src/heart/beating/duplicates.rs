@@ -1,7 +1,7 @@
 //! Finds two machines that run under one node name, as a node and its clone do. They may share the UUID and the generation.
 //!
 //! One sender never acknowledges something newer in a heartbeat with a lower number. Delay and replay cannot produce such a pair of
-//! heartbeats, and neither can a node with several addresses. Not here: which of the two is believed (systole-core).
+//! heartbeats, and neither can a node with several addresses.
 
 use super::Heart;
 use crate::bridge::ToHands;
@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 use systole_core::{Body, Generation, Message, NodeName, Sequence, Settings};
 
-/// A node that has lost its state contradicts its former heartbeats once.
+/// More than one conflict is required, because a node that has lost its state contradicts its earlier heartbeats once.
 const CONFLICTS_NEEDED: u32 = 3;
 /// The finding ends after two deadtimes without a conflict, and no sooner than this.
 const QUIET_MIN: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ type Number = (Generation, Sequence);
 #[derive(Debug, Clone, Copy)]
 struct Heartbeat {
     number: Number,
-    /// What it acknowledges of the reference node.
+    /// The heartbeat of the reference node that this one acknowledges.
     acknowledges: Number,
     from: Option<IpAddr>,
 }
@@ -33,7 +33,7 @@ struct Evidence {
     /// The two heartbeats with the highest numbers that differ in what they acknowledge, the older one first. Two machines may
     /// send in step, so the last one alone is not enough.
     highest: [Option<Heartbeat>; 2],
-    /// A replay of a conflict that was counted acknowledges nothing beyond this.
+    /// The acknowledgement in the last counted conflict. A replay of that conflict cannot exceed it.
     counted: Option<Number>,
     conflicts: u32,
     last_conflict_ns: u64,
@@ -45,7 +45,8 @@ impl Evidence {
     fn add(&mut self, new: Heartbeat, now_ns: u64) -> bool {
         let conflicts = |known: &Heartbeat| new.number < known.number && new.acknowledges > known.acknowledges;
         let is_fresh = Some(new.acknowledges) > self.counted;
-        let Some(other) = self.highest.into_iter().flatten().find(conflicts).filter(|_| is_fresh) else {
+        let conflict = if is_fresh { self.highest.into_iter().flatten().find(conflicts) } else { None };
+        let Some(other) = conflict else {
             match self.highest[1] {
                 Some(last) if new.number <= last.number => {}
                 Some(last) if new.acknowledges == last.acknowledges => self.highest[1] = Some(new),
@@ -98,7 +99,7 @@ fn subject(node: &NodeName) -> FindingKey {
 }
 
 impl Heart {
-    /// Takes every authenticated message, received or sent.
+    /// Checks a message for a duplicate sender. Must be called for every authenticated message, received or sent.
     pub(super) fn check_for_duplicate(&mut self, message: &Message, from: Option<IpAddr>) {
         let now_ns = self.moment_ns;
         if let Some(finding) = self.duplicates.add(message, from, now_ns) {

@@ -1,12 +1,11 @@
-//! What hands is asked to find out about machines on the networks of this node: whether a silent peer is there, and who else
-//! answers. Not here: asking them (hands, network/neighbours/), what follows from the answers (core).
+//! Forwards the core's probe, witness and fence requests to the hands process.
 
 use super::Heart;
 use crate::bridge::{Errand, ToHands};
 use systole_core::{Input, Question};
 
 impl Heart {
-    /// Adds what only heart knows: the addresses from which a node was heard.
+    /// Forwards a request, adding the peer's source addresses, which only this process knows.
     pub(super) fn ask_hands(&mut self, question: Question) {
         match question {
             Question::Probe { group, span_ms } => self.hands.say(&ToHands::Errand(Errand::Probe { group, span_ms })),
@@ -32,7 +31,7 @@ impl Heart {
         self.hands.say(&ToHands::LookOutside { interfaces, nodes });
     }
 
-    /// Another hands is there, which does not know that it is to look.
+    /// Repeats the neighbour probe request for a restarted hands process.
     pub(super) fn look_again(&mut self) {
         if !self.looks_on.is_empty() {
             self.look_outside(self.looks_on.clone());

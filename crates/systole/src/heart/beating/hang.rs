@@ -1,49 +1,49 @@
-//! Whether hands still answers. One that hangs renews no address, so the kernel would take them away while our beats
-//! keep the peer from acting, and nobody would serve. Killed, it loses nothing: the next one finds what runs.
-//! Not here: killing it and starting the next (heart/hands.rs).
+//! Detects a hung hands process. It renews no addresses, so the kernel would remove them while our heartbeats prevent a
+//! failover. Killing it is safe, because its successor adopts the running resources.
 
 use crate::timer::Timer;
 use std::time::Duration;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// Hands is an ordinary process: on a starved machine it may be late by much without hanging.
+/// The shortest timeout. The hands process has normal priority, so it can be slow on an overloaded host.
 const PATIENCE_MIN_NS: u64 = 2 * SECOND_NS;
-/// Where addresses do not expire, nothing presses.
+/// The longest timeout, which also applies if addresses do not expire.
 const PATIENCE_NS: u64 = 10 * SECOND_NS;
-/// Longer than the next one ever takes to come where one can be started at all.
+/// Longer than any successful restart of the hands process takes.
 const MISSED: Timer = Timer::new("hands-missing", Duration::from_secs(30));
 
-/// The questions to one hands.
+/// The state of the liveness checks.
 #[derive(Debug)]
 pub struct Hang {
     patience_ns: u64,
-    /// Which child was asked last, and when.
+    /// The child that was checked last, and when.
     asked: Option<(u64, u64)>,
     answered: bool,
-    /// When any of them last said anything.
+    /// When the last message from any child arrived.
     spoke_ns: u64,
 }
 
-/// What to do now.
+/// The action that the loop must take.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     Wait,
     Ask,
-    /// It was asked this long ago and said nothing.
+    /// The liveness check has been unanswered for this long.
     Hangs {
         for_ns: u64,
     },
 }
 
 impl Hang {
-    /// Half a lifetime: with the question before it, the next hands still comes in time to renew the address.
+    /// Sets the timeout to half the address lifetime, so that a new hands process can still renew the addresses in
+    /// time.
     pub fn new(lifetime_s: Option<u32>, now_ns: u64) -> Hang {
         let patience_ns =
             lifetime_s.map_or(PATIENCE_NS, |s| (u64::from(s) * SECOND_NS / 2).max(PATIENCE_MIN_NS)).min(PATIENCE_NS);
         Hang { patience_ns, asked: None, answered: true, spoke_ns: now_ns }
     }
 
-    /// `child` counts the children; nothing while there is none.
+    /// Returns the next action. `child` is the serial number of the running child, if any.
     pub fn look(&mut self, child: Option<u64>, now_ns: u64) -> Verdict {
         let Some(child) = child else { return Verdict::Wait };
         let asked = self.asked.filter(|(who, _)| *who == child);
@@ -61,21 +61,22 @@ impl Hang {
         }
     }
 
-    /// It said that it is there.
+    /// Records a response to the liveness check.
     pub fn answered(&mut self) {
         self.answered = true;
     }
 
+    /// Records that a message from the child has arrived.
     pub fn spoke(&mut self, now_ns: u64) {
         self.spoke_ns = now_ns;
     }
 
-    /// Nothing can be started or stopped here, and nothing shows that this will end: the disk with the programs may be dead.
+    /// Returns true if no hands process has worked for a long time, for example because the system disk has failed.
     pub fn is_missed(&self, now_ns: u64) -> bool {
         Duration::from_nanos(now_ns.saturating_sub(self.spoke_ns)) >= MISSED.get()
     }
 
-    /// This process did not run itself: its own sleep is nobody else's silence.
+    /// Resets the timers after a stall of this process, which must not count against the child.
     pub fn slept(&mut self, now_ns: u64) {
         self.spoke_ns = now_ns;
         if let Some((_, at_ns)) = &mut self.asked {

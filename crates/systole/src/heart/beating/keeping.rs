@@ -1,6 +1,5 @@
-//! The right of this node to its service addresses: it counts from our last beat, because from there the others count
-//! our silence, and hands hears of it in time to tell the kernel. A heart that does not run renews nothing.
-//! Not here: the kernel's side (hands, network/addresses/leases.rs).
+//! Renews the lifetime of the service addresses through the hands process. The lifetime counts from our last heartbeat,
+//! like the peers' failure timeout, so the addresses of a stalled node expire.
 
 use super::Heart;
 use crate::bridge::{Errand, ToHands};
@@ -9,43 +8,45 @@ use systole_sys::wait;
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// When the right was renewed, and when it ends.
+/// Tracks when the addresses were last renewed.
 #[derive(Debug)]
 pub struct Keeping {
     lifetime_ns: Option<u64>,
-    /// Moment of our last beat.
+    /// When the last heartbeat was sent.
     said_ns: u64,
-    /// Moment up to which hands was told.
+    /// The start time in the last renewal, or 0 if none was sent.
     told_ns: u64,
-    /// Hands knows of a maintenance.
+    /// True if the hands process was told about a maintenance.
     maintains: bool,
 }
 
 impl Keeping {
+    /// Creates the state. `None` means that addresses never expire.
     pub fn new(lifetime_s: Option<u32>) -> Keeping {
         let lifetime_ns = lifetime_s.map(|s| u64::from(s) * SECOND_NS);
         Keeping { lifetime_ns, said_ns: 0, told_ns: 0, maintains: false }
     }
 
-    /// A beat was said.
+    /// Records that a heartbeat was sent.
     pub fn said(&mut self, now_ns: u64) {
         self.said_ns = now_ns;
     }
 
-    /// Another hands is there, which knows of no right.
+    /// Forces a renewal at the next opportunity, for example for a restarted hands process.
     pub fn renew(&mut self) {
         self.told_ns = 0;
     }
 
-    /// The kernel has taken the addresses away by now, or is about to.
+    /// Returns true if the kernel has removed the addresses, or is about to.
     pub fn lapsed(&self, now_ns: u64) -> bool {
         self.lifetime_ns.is_some_and(|lifetime| self.told_ns > 0 && now_ns >= self.told_ns + lifetime)
     }
 
-    /// Is it time to tell hands? A fifth of a lifetime is early enough for a hands that is busy. Where nothing expires it
-    /// is told once, so that one that was started anew knows what it found to be ours.
+    /// Returns true after each fifth of the lifetime, which leaves a busy hands process enough time. Addresses that
+    /// never expire are announced once, so that a restarted process knows that they are ours.
     fn is_due(&self, since_ns: u64, now_ns: u64) -> bool {
-        // A lease that no voice renews stands still short of the next fifth. Untold, the address would expire before the lease.
+        // A quorum lease that is no longer extended stops short of the next fifth. Send the remainder, or the address
+        // would expire before the lease.
         let rest = |lifetime| since_ns > self.told_ns && now_ns >= self.told_ns + lifetime / 2;
         let due = |lifetime| since_ns >= self.told_ns + lifetime / 5 || rest(lifetime);
         self.told_ns == 0 || self.lifetime_ns.is_some_and(due)
@@ -53,7 +54,7 @@ impl Keeping {
 }
 
 impl Heart {
-    /// Tells hands what may stay, if that is due and there is anything.
+    /// Renews the addresses of the groups that this node may run, if a renewal is due.
     pub(super) fn keep_addresses(&mut self) {
         let since_ns = self.lifetime_from(self.keeping.said_ns);
         if !self.keeping.is_due(since_ns, wait::monotonic_ns()) {
@@ -72,20 +73,20 @@ impl Heart {
         self.hands.say(&ToHands::Errand(Errand::Keep { groups, since_ns }));
     }
 
-    /// With a third voice only a beat counts that was answered. Never 0, which means that hands was not told.
+    /// Returns the start of the address lifetime. With quorum, only acknowledged heartbeats count. Never returns 0,
+    /// which means "not sent".
     fn lifetime_from(&self, said_ns: u64) -> u64 {
         self.core.lifetime_from(Moment(said_ns)).0.max(1)
     }
 
     pub(super) fn withhold(&mut self, groups: Vec<GroupId>) {
-        // What comes back needs its right first.
+        // Renew first, so that restored addresses have a valid lifetime.
         self.keeping.renew();
         self.keep_addresses();
         self.hands.say(&ToHands::Errand(Errand::Withhold { groups }));
     }
 
-    /// This process ends, and a next one is to find everything: for this long after that moment, or up to the end of a
-    /// maintenance.
+    /// Extends the addresses across a daemon restart: for `lifetime_s` from `since`, or until the end of maintenance.
     pub(super) fn leave_addresses(&mut self, since: Moment, lifetime_s: u32) {
         let (stay, maintained_since, maintained_s) = self.core.stays().unwrap_or_default();
         let others: Vec<GroupId> = self.core.entitled().filter(|group| !stay.contains(group)).collect();
@@ -99,8 +100,8 @@ impl Heart {
     pub(super) fn give_out(&mut self, job: Job) {
         let (group, kind) = (job.group, job.kind);
         if kind == JobKind::Start {
-            // The right goes before the work that needs it, and our word that it runs here follows at once. Not that of other groups:
-            // a thousand that start one after the other would renew each other's half a million times.
+            // Grant the address lifetime before the start; the heartbeat with our claim follows immediately. Renew only
+            // this group, or a thousand consecutive starts would cause half a million renewals.
             let since_ns = self.lifetime_from(self.moment_ns);
             self.hands.say(&ToHands::Errand(Errand::Keep { groups: vec![group], since_ns }));
         }

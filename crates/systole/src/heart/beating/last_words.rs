@@ -1,5 +1,5 @@
-//! The last words of this node, left with hands: what it says when heart has died without one and all is released.
-//! Not here: what they are (core, node/last_words.rs), saying them (hands, last_words.rs).
+//! Keeps the hands process supplied with a current goodbye, which it sends if this process crashes. See
+//! hands/last_words.rs.
 
 use super::Heart;
 use crate::bridge::ToHands;
@@ -7,31 +7,31 @@ use std::sync::Arc;
 use systole_core::{Beat, Body, Cluster, Generation, Message, Sequence};
 use systole_sys::wait;
 
-/// Whether what was left with hands still holds. Asked of each message that is said, not of the core in each turn: to make
-/// the words costs as much as a beat.
+/// Tracks whether the stored goodbye is still valid. It inspects sent messages, because building a goodbye in each
+/// iteration would cost as much as a heartbeat.
 #[derive(Debug, Default)]
 pub struct LastWords {
-    /// Hands has none, or none that hold.
+    /// True if the hands process has no valid goodbye.
     stale: bool,
-    /// The last beat that was said, and by which life.
+    /// The last heartbeat sent, and its generation.
     beat: Option<(Option<Generation>, Arc<Beat>)>,
-    /// From this number on they are no longer ahead of ours by enough.
+    /// From this sequence number on, the goodbye's numbers are no longer far enough ahead.
     until: Sequence,
-    /// Not again before.
+    /// The earliest time for the next update.
     rests_until_ns: u64,
 }
 
-/// A takeover of a thousand groups changes the words a thousand times, and to make them is slow for heart and slower for hands. So
-/// they rest for this multiple of the time they took. With a few groups that is negligible.
+/// After an update, wait this multiple of its duration. A failover of a thousand groups changes the goodbye a thousand
+/// times, which is slow for both processes. With few groups the delay is negligible.
 const REST: u64 = 50;
 
 impl LastWords {
-    /// Another hands is there, which knows of none.
+    /// Forces an update for a restarted hands process.
     pub fn renew(&mut self) {
         (self.stale, self.rests_until_ns) = (true, 0);
     }
 
-    /// Would hands have to say something else from now on? What changes here is said in a beat at once.
+    /// Checks whether a sent message invalidates the goodbye. Every relevant change is sent in a heartbeat immediately.
     pub fn heard(&mut self, message: &Message) {
         self.stale |= message.sequence.is_some_and(|number| number >= self.until);
         let Body::Status { beat: Some(beat), .. } = &message.body else { return };
@@ -44,7 +44,7 @@ impl LastWords {
 }
 
 impl Heart {
-    /// Leaves other last words with hands, if the ones before do not hold any more.
+    /// Sends a new goodbye to the hands process if the stored one is stale.
     pub(super) fn leave_last_words(&mut self) {
         let begun_ns = wait::monotonic_ns();
         let rests = begun_ns < self.last_words.rests_until_ns;

@@ -1,5 +1,4 @@
-//! Each source of the loop, and the inputs that it becomes.
-//! Not here: waiting for them, what the core makes of them.
+//! Reads each event source of the loop and turns its data into inputs for the core.
 
 use super::{Heart, OWN_ASK};
 use crate::bridge::{Level, ToHeart};
@@ -14,7 +13,7 @@ use systole_sys::signals::Signal;
 use systole_sys::wait;
 
 impl Heart {
-    /// `waited`: these media were not watched, so their frames count from the moments at which they came.
+    /// Receives from these links. If `waited`, they were not polled, so frames are processed with their arrival times.
     pub(super) fn hear_media(&mut self, media: impl IntoIterator<Item = usize>, waited: bool) {
         let mut arrivals = Vec::new();
         let receive = |index| self.media.receive(index, &mut self.session, &mut arrivals);
@@ -77,7 +76,8 @@ impl Heart {
         }
     }
 
-    /// A program that it was just starting, from a disk that hangs, may hold its end of the bridge open for ever.
+    /// Handles the exit of the hands process without waiting for end of file. A child that is stuck before exec on a
+    /// hung disk may keep the bridge open for ever.
     fn hands_ended(&mut self) {
         self.hear_hands();
         if self.hands.fd().is_some() && self.farewell_ns.is_none() {
@@ -101,7 +101,8 @@ impl Heart {
             ToHeart::Periods(periods) => self.observer.recall(&self.core, periods),
             ToHeart::Stays => self.hands.stays(),
             ToHeart::News(input) => {
-                // These come by its main loop. A thousand of them may stand before the answer to our question.
+                // These messages prove that its main loop runs. A thousand of them may be queued before the liveness
+                // response.
                 if matches!(input, Input::JobDone { .. } | Input::Reply(Reply::Probed { .. })) {
                     self.hang.answered();
                 }
@@ -165,7 +166,7 @@ impl Heart {
         }
     }
 
-    /// The present state of all interfaces, at start and after lost events.
+    /// Requests the state of all interfaces, at start-up and after lost events.
     pub(super) fn list_links(&mut self) {
         if let Err(why) = self.links.list(&self.bell) {
             self.hands.log(Level::Error, format!("cannot list the interfaces: {why}"));

@@ -1,5 +1,5 @@
-//! Heart's side of the observer: remarks in beats, periods for the next daemon, names and periods in a status.
-//! Not here: what is observed (systole-core, observer).
+//! Connects the core's observer to the loop: feeds it heartbeats, completes status responses, and saves the groups'
+//! periods.
 
 use super::Heart;
 use crate::bridge::ToHands;
@@ -44,7 +44,8 @@ impl Heart {
         }
     }
 
-    /// Has hands keep the periods that changed. Before it is ready it has not read those of the previous daemon.
+    /// Sends changed periods to be saved. Waits for `Ready`, because until then the previous daemon's periods have not
+    /// been read.
     pub(super) fn keep_periods(&mut self) {
         if self.ready
             && (self.moment_ns >= self.periods_due_ns || self.farewell_ns.is_some())

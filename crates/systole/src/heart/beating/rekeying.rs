@@ -1,5 +1,4 @@
-//! authkeys is read anew while the beats go on, so that a change of keys costs no restart.
-//! Not here: what the file may hold (systole-config), when all nodes have which key (docs/security.md).
+//! Reloads authkeys while heartbeats continue, so that changing keys needs no restart.
 
 use super::Heart;
 use crate::bridge::{Level, ToHands};
@@ -8,7 +7,7 @@ use crate::files::keys::OfNode;
 use crate::media::background::Background;
 
 impl Heart {
-    /// Beside the loop, as a disk may be slow.
+    /// Starts reading the keys on a background thread, because the disk may be slow.
     pub(super) fn read_keys(&mut self) {
         let file = self.configuration.directory.join("authkeys");
         let state_dir = self.hands.state_dir().to_owned();
@@ -18,7 +17,7 @@ impl Heart {
         }
     }
 
-    /// Takes what was read, if it is there.
+    /// Applies the new keys if the read has finished.
     pub(super) fn hear_keys(&mut self) {
         if let Some(read) = self.new_keys.as_ref().and_then(Background::take) {
             self.new_keys = None;

@@ -1,5 +1,5 @@
-//! Messages between the hands of two nodes: passed on after they were authenticated, few enough to cost the beats nothing.
-//! Not here: what they mean (hands, comparing.rs; decisions/0020). The core never sees them.
+//! Relays authenticated messages between the hands processes of the nodes (decisions/0020). A rate limit protects the
+//! heartbeats. The core never sees these messages.
 
 use super::Heart;
 use crate::bridge::ToHands;
@@ -9,13 +9,13 @@ use systole_core::{Body, Message, NodeName};
 use systole_sys::wait;
 use systole_wire::Stamp;
 
-/// Of each node no more than one question and one answer in this time. What comes over a second medium is the same again.
+/// At most one request and one response per peer pass in this time. This also drops duplicates from a second link.
 const PAUSE_NS: u64 = 10_000_000;
 
-/// When something was last passed on.
+/// The state of the rate limit.
 #[derive(Debug, Default)]
 pub struct Relay {
-    /// By node, questions and answers apart. Only nodes of ha.cf stand here.
+    /// When the last request (true) or response (false) of each configured peer was relayed.
     passed_ns: BTreeMap<(NodeName, bool), u64>,
     said_ns: [u64; 2],
 }
@@ -32,7 +32,7 @@ impl Relay {
 }
 
 impl Heart {
-    /// True when that message is for hands, or for the hands of another node, and nothing for the core.
+    /// Relays a message to the hands process if it is addressed to it. Returns false if the message is for the core.
     pub(super) fn relayed(&mut self, message: &Message) -> bool {
         let asks = match message.body {
             Body::AskLines { .. } => true,
@@ -51,7 +51,7 @@ impl Heart {
         true
     }
 
-    /// Says something of hands to the hands of another node. Only on networks: on a serial line it would hold up the beats.
+    /// Sends a message to a peer's hands process. Skips serial links, where it would delay heartbeats.
     pub(super) fn say_lines(&mut self, to: NodeName, body: Body) {
         // After its goodbye a node stays silent: another message would make it seem alive.
         if self.core.has_said_goodbye() {

@@ -1,4 +1,4 @@
-//! What the core says goes out: on every medium, and beats also to the witness and the machines that are pinged.
+//! Sends the core's messages on every link. Each heartbeat also goes to the witness and triggers the pings.
 
 use super::Heart;
 use crate::bridge::Level;
@@ -12,9 +12,9 @@ impl Heart {
         if self.is_helpless() {
             return;
         }
-        // Jobs do not wait for digests and media.
+        // Flush jobs first, so that they do not wait for signing and sending.
         self.hands.send();
-        // A serial line keeps only one beat waiting; one that is said again must not push out the newest.
+        // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
         self.last_words.heard(message);
         let newest = message.sequence == Some(self.core.newest_beat());
         let is_beat = newest && matches!(message.body, Body::Status { .. });
@@ -29,7 +29,7 @@ impl Heart {
         let remarks = if is_beat { self.observer.remarks(&self.core) } else { None };
         let weight = match message.body {
             _ if is_beat => Weight::Beat,
-            // A Heartbeat asks for every number that it misses.
+            // A legacy peer requests every sequence number that it misses, so this may be dropped only without one.
             Body::ReqNodes if self.core.all_speak_claims() => Weight::Question,
             _ => Weight::Word,
         };
@@ -46,16 +46,16 @@ impl Heart {
         match written {
             Ok(written) => {
                 self.doze.said(written.steady);
-                // Not fed here: we are inside the outputs of another input.
+                // Deferred, because the core's output for another input is still being processed.
                 self.changes.extend(self.media.send(written, weight, wait::monotonic_ns()));
             }
             Err(e) => self.hands.log(Level::Error, e.to_string()),
         }
     }
 
-    /// A node that can start and stop nothing any more has lost its addresses by now, and only its beats keep the other node from taking
-    /// over: nobody would serve for ever. Not where two at once would damage data, as what has run here may run still; and not among
-    /// more than three, where silence is no proof.
+    /// Returns true if this node must stop sending so that a peer takes over. Without the hands process its addresses
+    /// have expired, and only its heartbeats prevent a failover. This does not apply if running twice would damage
+    /// data, because services may still run here, nor with more than three nodes, where silence causes no failover.
     fn is_helpless(&self) -> bool {
         let core = &self.configuration.core;
         (core.nodes.len() == 2 || core.third.is_some())

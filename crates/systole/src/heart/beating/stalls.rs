@@ -1,12 +1,12 @@
-//! Stalls of this node that are too long for the silence of others to prove anything.
-//! Not here: what follows (core).
+//! The threshold for a local stall, during which missing heartbeats say nothing about the peers.
 
 use std::time::Duration;
 
-/// Woken later than this after the moment we asked for, or than a quarter of deadtime: we did not run.
+/// A wake-up that is this late is always a stall.
 const STALL_MAX_NS: u64 = 100_000_000;
 
-/// With the fastest times a machine that stood still for 0.03 s would hold the others for dead, who stood still with it.
+/// Returns the threshold, at most a quarter of `deadtime`. With the fastest timing, nodes that pause together for 30 ms
+/// would otherwise declare each other dead.
 pub fn stall_ns(deadtime: Duration) -> u64 {
     u64::try_from(deadtime.as_nanos() / 4).unwrap_or(u64::MAX).min(STALL_MAX_NS)
 }

@@ -1,5 +1,4 @@
-//! All that heart waits for, in one `ppoll`.
-//! Not here: what it does after waking (beating.rs).
+//! Waits for all event sources in one `ppoll`.
 
 use super::Heart;
 use crate::heart::watchdog::Watchdog;
@@ -7,10 +6,10 @@ use crate::media::witness::Way;
 use rustix::event::{PollFd, PollFlags};
 use systole_sys::wait;
 
-/// What has to be looked at after a wait.
+/// An event source that is ready.
 #[derive(Clone, Copy)]
 pub(super) enum Source {
-    /// All media, because none was watched.
+    /// All links, because none was polled while frames were batched.
     Unwatched,
     Timer,
     Signals,
@@ -28,7 +27,7 @@ impl Heart {
         let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
         let wakes = wakes.into_iter().chain([self.device.as_ref().map(Watchdog::due_ns), doze]);
         let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
-        // What is heard between two beats mostly leaves the moment as it is.
+        // Save a system call: input between two heartbeats rarely changes the wake-up time.
         if at_ns != self.armed_ns {
             self.timer.arm(at_ns)?;
             self.armed_ns = at_ns;
@@ -45,9 +44,11 @@ impl Heart {
             sources.push(Source::Hands);
             fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
         }
-        for (index, fd) in self.media.readable().filter(|_| doze.is_none()) {
-            sources.push(Source::Medium(index));
-            fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
+        if doze.is_none() {
+            for (index, fd) in self.media.readable() {
+                sources.push(Source::Medium(index));
+                fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
+            }
         }
         for (source, fd) in
             [(Source::Pings, self.pings.fd()), (Source::Witness, self.witness.as_ref().and_then(Way::fd))]
@@ -57,7 +58,7 @@ impl Heart {
         }
         wait::poll(&mut fds, None)?;
         let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
-        // The frames that waited come first: any other input would have the core judge a silence without them.
+        // Batched frames come first. Otherwise the core would evaluate its failure timeouts without them.
         Ok(doze.map(|_| Source::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
     }
 }

@@ -1,4 +1,4 @@
-//! The identity on a real directory, by the real clock.
+//! Tests the identity with a real directory and clock.
 #![allow(clippy::unwrap_used)]
 
 use super::{load, load_at};

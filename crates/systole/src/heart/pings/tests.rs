@@ -59,10 +59,10 @@ fn an_answer_counts_when_it_is_what_was_sent_lately_to_that_host() {
         (one, u16::MAX, "one 65535", Some("10.9.0.1")),
         (two, 0, "grp 0", Some(GROUP)),
         (three, 0, "grp 0", Some(GROUP)),
-        // Played back under a newer number, and under an old one.
+        // Replays, with a newer and with an expired sequence number.
         (one, 0, "one 65535", None),
         (one, u16::MAX - 1, "one 65534", None),
-        // Another host, another payload, none.
+        // Wrong host, wrong payload, empty payload.
         (two, 0, "one 0", None),
         (one, 0, "grp 0", None),
         (one, 0, "one 0 ", None),

@@ -1,4 +1,4 @@
-//! The three forms: there and back, and every damage of one bit or a torn end.
+//! Tests round trips, bit flips and truncation of the three formats.
 #![allow(clippy::unwrap_used)]
 
 use super::{Life, checksum, generation, generation_text, life, life_text, unsealed, uuid};

@@ -1,4 +1,4 @@
-//! The file of the peers: there and back, damaged, absent.
+//! Tests round trips, damage and merging of the state file `peers`.
 #![allow(clippy::unwrap_used)]
 
 use super::{Heard, Peers, join, parse, text};

@@ -1,4 +1,4 @@
-//! The book of a week.
+//! Tests the weekly heartbeat gap statistics.
 #![allow(clippy::unwrap_used)]
 
 use super::{Book, add, change_keepalive, keepalive, keepalive_line, parse, text, week};

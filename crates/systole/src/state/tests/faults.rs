@@ -1,5 +1,4 @@
-//! Calls that fail: once, from some moment on, or on a full disk. The value counts as not written, or is
-//! written.
+//! Tests transient errors, a dead disk and a full disk. Each value must be either written or reported as failed.
 
 use super::{Count, GENERATION, LIFE, Medium, Model, NEW, OLD, PEERS, Trouble, UUID};
 use super::{heard, known, lived, run, start, starts_above, with};
@@ -20,7 +19,7 @@ fn one_failed_call_and_then_a_power_cut_anywhere() {
             let begun = disk.calls() <= cut;
             let kept = run(&disk, 2000, 5678).is_ok();
             count.points += 1;
-            // What failed once was tried again and is there; what is not there was said to have failed.
+            // A failed write was either retried successfully or reported.
             for medium in disk.after_power_cut() {
                 count.outcomes += 1;
                 let (identity, _) = start(&Model::new(&medium, Trouble::Nothing));

@@ -1,4 +1,4 @@
-//! What the real core makes of a file `peers` that survived a power cut: no genuine frame is refused, no recording taken.
+//! Tests the real core with a `peers` file after a power failure: it must accept new frames and reject replays.
 
 use super::{Count, Model, every_point, heard, lived, node, run, starts_above};
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use systole_core::{
     Body, Cluster, Generation, Identity, Input, LinkName, Message, Moment, NodeState, Output, Sequence,
 };
 
-/// Does a node that starts with this identity take beta's frame of that number for the present?
+/// Returns true if a node with this identity accepts beta's frame as new.
 fn takes(identity: &Identity, life: u64, number: u64) -> bool {
     let settings = crate::hands::tests::begin(std::path::Path::new("/x")).configuration.core;
     let mut core = Cluster::new(settings, identity.clone(), Moment::default());
@@ -31,10 +31,10 @@ fn whatever_power_leaves_the_next_frame_is_taken_and_the_recording_is_not() {
                 return;
             }
             assert!(takes(&identity, 500, 5679), "the next frame: {:?}", identity.known);
-            assert!(takes(&identity, 501, 1), "beta's next life: {:?}", identity.known);
-            assert!(!takes(&identity, 500, 1234), "a recording: {:?}", identity.known);
-            assert!(!ended || !takes(&identity, 500, 5678), "a recording: {:?}", identity.known);
-            assert!(!takes(&identity, 499, 9999), "a former life: {:?}", identity.known);
+            assert!(takes(&identity, 501, 1), "beta's next incarnation: {:?}", identity.known);
+            assert!(!takes(&identity, 500, 1234), "a replay: {:?}", identity.known);
+            assert!(!ended || !takes(&identity, 500, 5678), "a replay: {:?}", identity.known);
+            assert!(!takes(&identity, 499, 9999), "a former incarnation: {:?}", identity.known);
         },
     );
     assert_eq!(seen.borrow().len(), 3, "old, new, and new at the end: {:?}", heard(0));

@@ -1,12 +1,12 @@
-//! Damage of every kind in every file, on a real directory: torn at each byte, each bit turned, zeros, garbage, far too
-//! long, a directory or a pipe in its place; files of a former day; a clock set back.
+//! Tests recovery in a real directory from truncation, bit flips, garbage, wrong file types, old backups and a clock
+//! that was set back.
 
 use super::{GENERATION, LIFE, Medium, NEW, OLD, PEERS, UUID, heard, known, lived};
 use crate::state::{Directory, Store, Writer, load};
 use std::path::Path;
 use systole_core::{Generation, Identity};
 
-/// What a file may be instead, in words for a failed test.
+/// Returns damaged variants of a file, each with a label for assertion messages.
 fn damages(good: &[u8]) -> Vec<(String, Vec<u8>)> {
     let mut all: Vec<_> = (0..good.len()).map(|end| (format!("torn at {end}"), good[..end].to_vec())).collect();
     for bit in 0..good.len() * 8 {
@@ -20,7 +20,7 @@ fn damages(good: &[u8]) -> Vec<(String, Vec<u8>)> {
     all
 }
 
-/// In memory where that is to be had: a thousand damages are a thousand syncs.
+/// Prefers tmpfs, because a thousand cases need a thousand syncs.
 fn quick_directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
@@ -44,7 +44,7 @@ fn any_damage_of_any_one_file_loses_nothing_but_what_the_file_alone_knew() {
             let dir = quick_directory();
             lay(dir.path(), &before);
             std::fs::write(dir.path().join(name), &bad).unwrap();
-            // The clock of ten years before, and a disk with one bad file.
+            // Start with a useless clock and one damaged file.
             let (identity, warnings) = start(dir.path(), 0);
             assert_eq!(identity.uuid, OLD, "{name}, {what}: {warnings:?}");
             assert!(identity.generation > Generation(1000), "{name}, {what}: {warnings:?}");

@@ -1,4 +1,4 @@
-//! Debian's agents and `stonith`, a simulated board behind them, agents that misbehave, and a server with its own certificate.
+//! Tests Debian's fence agents and `stonith` with a simulated BMC, misbehaving agents, and a self-signed certificate.
 
 use super::*;
 use crate::hands::testing::{in_private_network_for, ip, write_script};
@@ -62,7 +62,7 @@ async fn an_agent_that_is_given_up_dies_with_its_children() {
 #[tokio::test]
 async fn a_node_that_was_cut_from_its_disk_is_not_let_in_again() {
     require_program("fence_brocade");
-    // Only its description of itself is read: without an address it could reach nothing.
+    // Only the agent's metadata is read. Without an address it cannot contact anything.
     assert!(switch("#@ fence beta fence_brocade").on().await.unwrap().starts_with("stays isolated"));
 }
 
@@ -86,7 +86,7 @@ async fn stonith_resets_only_a_node_that_its_plugin_lists() {
     assert!(Node::new("stonith_host * null alpha", LONG).found().await.contains(switch::FOREIGN));
 }
 
-/// A board on loopback, which writes down what it does with the power.
+/// Starts a simulated BMC on loopback that logs its power actions.
 fn board(room: &Path) -> Child {
     let at = room.display();
     let chassis = format!(

@@ -13,7 +13,7 @@ async fn a_device_that_has_failed_its_test_is_not_used_until_it_passes_one() {
     assert!(!Fencing::is_tested(&node.fences.tested().told()), "it has only answered, and never switched");
 
     record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Failed("the wrong plug".into())).unwrap();
-    assert!(node.found().await.contains("it failed its last test (the wrong plug)"));
+    assert!(node.found().await.contains("the device failed its last test (the wrong plug)"));
     assert_eq!(node.fences.tested().checks()[0].result, Health::Failed);
     assert!(node.ask(true).await.unwrap_err().contains("the wrong plug"));
     assert_eq!(plug.lock().switched(), [""; 0]);
@@ -47,6 +47,6 @@ async fn a_failed_test_counts_before_the_next_status_request() {
     let mut node = Node::new(&format!("{line} every=43200"), LONG);
     node.is_tested().await;
     record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Failed("the wrong plug".into())).unwrap();
-    assert!(node.found().await.contains("it failed its last test"));
+    assert!(node.found().await.contains("the device failed its last test"));
     assert!(node.ask(true).await.is_err());
 }

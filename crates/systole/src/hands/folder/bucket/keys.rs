@@ -1,5 +1,4 @@
-//! The two keys of an object store, in the forms in which providers and tools hand them out.
-//! Not here: signing with them (signature.rs).
+//! Parses S3 credentials in the formats that providers and tools export.
 
 const QUOTES: [char; 2] = ['"', '\''];
 
@@ -16,7 +15,7 @@ pub fn credentials(text: &[u8]) -> Option<String> {
     by_name(settings).or_else(columns).or_else(|| by_position(&lines))
 }
 
-/// Each key must be named once: of several profiles none is guessed.
+/// Finds the keys by field name. Each must occur once, to avoid guessing among several profiles.
 fn by_name<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> Option<String> {
     let (mut access, mut secret) = (Vec::new(), Vec::new());
     for (name, value) in fields {

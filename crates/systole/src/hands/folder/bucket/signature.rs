@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const SIGNED_HEADERS: &str = "host;x-amz-content-sha256;x-amz-date";
 
-/// Signs requests of one moment.
+/// Signs requests with one fixed timestamp.
 pub struct Signer {
     access_key: String,
     signing_key: Vec<u8>,

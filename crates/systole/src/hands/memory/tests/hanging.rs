@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 
-/// How many wait, and whether they must.
+/// The number of blocked callers, and whether calls block.
 #[derive(Debug)]
 struct Gate {
     waiting: usize,

@@ -1,14 +1,14 @@
-//! Each chat service as its documents describe it, played on loopback: what it refuses or drops, and what it shows.
+//! Tests the payloads against loopback mocks that follow each chat service's documentation.
 
 use super::ways::{Call, server};
 use super::*;
 use serde_json::Value;
 use systole_config::{Hook, HookFormat};
 
-/// What an agent may print: markup and mentions of every service.
+/// Agent output with the markup and mentions of every service.
 const AWKWARD: &str = "\"Büro\" my_shop_db *x* \\ <VirtualHost *:80> & [a](b) 100% ``` <!channel> <users/all> @all";
 
-/// What people read; nothing where the service refuses the call, drops the message or calls everybody.
+/// Returns the displayed text, or `None` if the service would reject or drop the message, or trigger a mention.
 fn shown(service: HookFormat, call: &Call) -> Option<String> {
     let json = call.header("Content-Type").filter(|kind| *kind == "application/json");
     let json: Value = json.and_then(|_| serde_json::from_str(&call.body).ok()).unwrap_or_default();
@@ -54,7 +54,7 @@ fn shown(service: HookFormat, call: &Call) -> Option<String> {
     Some(text.replace('\u{200b}', ""))
 }
 
-/// Markdown swallows its signs unless they are escaped.
+/// Removes unescaped Markdown characters, as a renderer would.
 fn rendered(text: &str) -> String {
     let (mut shown, mut chars) = (String::new(), text.chars());
     while let Some(c) = chars.next() {
@@ -63,7 +63,7 @@ fn rendered(text: &str) -> String {
     shown
 }
 
-/// A node has died, and this many services fail with many words.
+/// Builds a notification in which this many groups fail with long error messages.
 fn outage(groups: usize) -> Notice {
     let (mut status, mut gather) = (samples::status(), Gather::new(words("alpha")));
     fails(&mut status);
@@ -80,7 +80,7 @@ fn outage(groups: usize) -> Notice {
 #[tokio::test]
 async fn every_service_shows_a_notice_as_it_was_written_however_long_it_is() {
     let (short, long) = (outage(1), outage(1000));
-    // Linux takes no more in one variable of a script.
+    // The Linux limit for one environment variable.
     assert!(serde_json::to_string(&long).unwrap().len() < 128 * 1024);
     for (_, format) in HookFormat::ALL {
         let answer = move |call: &Call| Some(if shown(format, call).is_some() { "200 OK" } else { "400 No" });

@@ -1,4 +1,4 @@
-//! A long night: what the limits must not hold back, and what they must not make of old details.
+//! Tests which events bypass the rate limit, and that old details cause no notification.
 
 use super::*;
 use crate::protocol::FindingKind;
@@ -16,7 +16,7 @@ fn returns(node: &Node, other: &str) {
     node.told(Event::PeerState { node: name(other), state: NodeState::Active });
 }
 
-/// The node has told all that it tells of the shop within an hour.
+/// Uses up the node's hourly limit for the group shop.
 async fn tired_of_the_shop(node: &mut Node) {
     for _ in 0..4 {
         node.told(group(GroupChange::Acquired, ""));
@@ -30,7 +30,7 @@ async fn a_split_brain_is_told_whatever_was_told_of_its_group_by_either_node() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
     tired_of_the_shop(&mut alpha).await;
     pass(MINUTE, &mut alpha, &mut beta).await;
-    // Only the node that yields sees both, and the other one has news of its own.
+    // Only the node that yields sees the split brain. The peer reports a different event of the group.
     alpha.stands(|status| runs_on(status, "beta"));
     beta.stands(|status| runs_on(status, "beta"));
     alpha.told(Event::BothHold { group: GroupId::of_key(KEY), key: KEY.into(), node: name("beta"), we_keep: false });

@@ -1,4 +1,4 @@
-//! What a notification says when something works again.
+//! Tests notifications about recoveries.
 
 use super::*;
 use systole_core::Rule;
@@ -27,7 +27,7 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
         pass(MINUTE, &mut alpha, &mut beta).await;
         assert_eq!([alpha.titles(), beta.titles()].concat(), expected.as_slice());
     }
-    // What only one node sees is sent by that one.
+    // A node reports a failure that only it sees.
     beta.told(health(Health::Failed));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);

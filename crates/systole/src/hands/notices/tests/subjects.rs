@@ -1,4 +1,4 @@
-//! Subjects that have to be true and prompt in a large or young pair, and in a split brain.
+//! Tests titles with many groups, just after start-up, and in a split brain.
 
 use super::*;
 use systole_core::status::Period;

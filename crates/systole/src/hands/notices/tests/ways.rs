@@ -1,4 +1,4 @@
-//! How a notice reaches receivers that refuse, have moved, hang, or are well.
+//! Tests delivery to receivers that work, reject, redirect or hang.
 
 use super::*;
 use crate::hands::notices::deliver::Pace;
@@ -20,7 +20,7 @@ impl Call {
     }
 }
 
-/// A web hook on loopback, and its calls. `answer` gives all that follows the version of HTTP; without one the server hangs.
+/// Starts a webhook on loopback. `answer` returns the response after the HTTP version, or `None` to hang.
 pub async fn server(
     mut answer: impl FnMut(&Call) -> Option<&'static str> + Send + 'static,
 ) -> (Hook, UnboundedReceiver<Call>) {
@@ -42,7 +42,7 @@ pub async fn server(
     (hook, calls)
 }
 
-/// A way to a web hook that gives these answers in turn.
+/// Returns a webhook receiver that gives these responses in turn.
 async fn answering(answers: &'static [&'static str]) -> (Way, UnboundedReceiver<Call>) {
     let mut answers = answers.iter().copied();
     let (hook, calls) = server(move |_| answers.next()).await;
@@ -53,7 +53,7 @@ fn notice(title: &str) -> Arc<Notice> {
     Arc::new(Notice { title: title.into(), text: format!("{title}\n"), ..compose::trial(&words("alpha"), 0) })
 }
 
-/// Serves that way until it is dropped; gives its queue and what it reports.
+/// Starts a delivery task. Returns its queue, its reports and its shutdown switch.
 fn served(way: Way) -> (Sender<Arc<Notice>>, UnboundedReceiver<Report>, watch::Sender<bool>) {
     let (queue, notices) = channel(QUEUE);
     let (reports, told) = unbounded_channel();
@@ -157,7 +157,7 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
     let told = std::fs::read_to_string(dir.path().join("told")).unwrap();
     assert!(told.starts_with("notice|alpha: test notification"), "{told}");
 
-    // The end tries once more, says what is lost, and waits for nobody.
+    // Shutdown makes one attempt and logs the loss without waiting for retries.
     let (reports, mut log) = unbounded_channel();
     let others = Others { nodes: Vec::new(), to_heart: unbounded_channel().0 };
     let found = watch::Sender::new(Picture::default()).subscribe();

@@ -1,4 +1,4 @@
-//! When other words have to be left with hands.
+//! Tests when the stored goodbye must be updated.
 #![allow(clippy::unwrap_used)]
 
 use super::*;
@@ -18,7 +18,7 @@ fn said(life: u64, number: u64, body: Body) -> Message {
     Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 
-/// As the loop does at the end of a turn.
+/// Imitates the end of a loop iteration. Returns true if the goodbye is updated.
 fn is_left(words: &mut LastWords, newest: u64) -> bool {
     let stale = std::mem::take(&mut words.stale);
     if stale {
