@@ -114,9 +114,7 @@ impl Check {
             FencePoll::Failed { why } => (None, Some(why)),
         };
         let (result, reason) = match (test.failure().or(poll_error), age_ms) {
-            (Some(why), _) => {
-                (Health::Failed, Some(format!("{why}. To test the device, run: systole fence test {node}")))
-            }
+            (Some(why), _) => (Health::Failed, Some(format!("{why}. Test it: systole fence test {node}"))),
             (None, None) => {
                 (Health::Unknown, Some(format!("the device has not yet reported that {node} is powered on")))
             }
