@@ -21,6 +21,7 @@ pub struct Resource {
     pub job: Option<(JobId, JobKind)>,
     /// The newest job, with the incarnation of the hands process that received it.
     pub(crate) newest: Option<(u64, JobId)>,
+    /// The active faults of the agents and the service.
     pub manners: Manners,
     /// The last start reported success, but the service does not run.
     pub lied: bool,

@@ -8,7 +8,9 @@ use systole_core::{Cluster, Generation, GroupId, Identity, Input, Message, Momen
 /// The decision logic of a simulated node.
 #[derive(Debug, Clone)]
 pub enum Brain {
+    /// The real core.
     Systole(Box<Cluster>),
+    /// The model of Heartbeat.
     Old(Box<OldPeer>),
 }
 

@@ -8,6 +8,7 @@ use systole_core::{Answer, Condition, Event, Job, JobKind, LinkName, Output};
 /// The events of a run in chronological order.
 #[derive(Debug, Clone, Default)]
 pub struct Chronicle {
+    /// The entries.
     pub noted: Vec<Noted>,
     /// The last recorded state of each group.
     standing: Vec<Option<Standing>>,
@@ -16,7 +17,9 @@ pub struct Chronicle {
 /// An event and its time in simulated nanoseconds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Noted {
+    /// The world time.
     pub at: u64,
+    /// The event.
     pub what: What,
 }
 

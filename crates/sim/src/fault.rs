@@ -7,71 +7,137 @@ use std::fmt;
 /// A kind of injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
+    /// Random packet loss.
     Loss,
+    /// One link briefly drops everything.
     Burst,
+    /// A node is isolated.
     Partition,
+    /// A firewall drops heartbeats.
     Filter,
+    /// Traffic is lost in one direction.
     OneWay,
+    /// Two nodes cannot reach each other.
     Partial,
+    /// A cable is unplugged.
     Carrier,
+    /// Added latency.
     Delay,
+    /// Duplicated frames.
     Duplicate,
+    /// Corrupted frames.
     Corrupt,
+    /// Noise on serial links.
     SerialNoise,
+    /// The heart process is killed.
     HeartKilled,
+    /// The hands process is killed.
     HandsKilled,
+    /// The heart process stalls.
     Pause,
+    /// A power failure.
     PowerCut,
+    /// A clock drifts.
     ClockRate,
+    /// An agent fails to start its service.
     StartFails,
+    /// An agent fails to stop its service.
     StopFails,
+    /// An agent hangs.
     Hang,
+    /// An agent is slow.
     Slow,
+    /// An operator's command.
     Operator,
+    /// Replayed frames.
     Replay,
+    /// Repeated bursts of loss.
     Bursts,
+    /// A flapping carrier.
     Flapping,
+    /// Heavy-tailed latency.
     Tail,
+    /// Reordered frames.
     Reorder,
+    /// A flood of junk traffic.
     Flood,
+    /// Both daemon processes are killed.
     AllKilled,
+    /// All nodes stall at once.
     PauseAll,
+    /// A node freezes without noticing.
     Freeze,
+    /// A node is suspended, and notices.
     Suspend,
+    /// The heart process is short of CPU.
     Starved,
+    /// The state directory is lost.
     StateLost,
+    /// A state file or a replica's log is damaged.
     StateTorn,
+    /// An old state directory is restored.
     StateOld,
+    /// The wall clock steps.
     WallClock,
+    /// A start fakes its success.
     StartLies,
+    /// A service's state differs from what its agent reports.
     StatusLies,
+    /// The nodes' configurations differ.
     Configuration,
+    /// Two hosts use one node name.
     Clone,
+    /// A command runs on all nodes at once.
     Both,
+    /// A node restarts with a changed configuration.
     Reload,
+    /// Frames are replayed to a starting daemon.
     ReplayNewborn,
+    /// Undelivered frames are replayed.
     ReplayUnheard,
+    /// Frames are forged with the key.
     Forged,
+    /// A node is short of memory.
     OutOfMemory,
+    /// No agent can be run.
     ForkFails,
+    /// The disk is full.
     DiskFull,
+    /// The disk is unreadable.
     DiskUnreadable,
+    /// One disk write fails.
     SyncFails,
+    /// Disk writes hang.
     DiskHangs,
+    /// An agent dies during its job.
     Dies,
+    /// A node has a different key.
     WrongKey,
+    /// A group is stopped behind the daemon's back.
     ByHand,
+    /// Frames are forged without the key.
     Keyless,
+    /// Malformed frames.
     Malformed,
+    /// A service crashes.
     ServiceDies,
+    /// A service hangs or refuses clients.
     ServiceHangs,
+    /// A ping node stops responding.
     Unanswered,
+    /// A node's disk and clock are reverted.
     Anew,
+    /// A switch port drops all traffic.
     Port,
+    /// The router stops responding.
     Router,
+    /// Maintenance begins or ends.
     Maintenance,
+    /// An application's leader moves.
     Led,
+    /// An application has no leader.
     Leaderless,
+    /// A leader check gets no response.
     Mute,
     /// A witness or a fence is broken.
     Witness,

@@ -13,9 +13,13 @@ use std::time::{Duration, Instant};
 /// The accumulated results of a search.
 #[derive(Debug, Default)]
 pub struct Bag {
+    /// The number of seeds.
     pub seeds: u64,
+    /// The total simulated time.
     pub simulated_ns: u128,
+    /// The faults injected in all runs.
     pub injected: Injected,
+    /// The statistics of all runs.
     pub totals: Totals,
     /// The seeds that failed.
     pub failed: BTreeMap<u64, Violation>,
@@ -26,7 +30,9 @@ pub struct Bag {
 pub struct Hunt {
     /// The function that runs one seed.
     pub run: fn(u64, bool) -> Report,
+    /// The first seed.
     pub from: u64,
+    /// The number of seeds.
     pub seeds: u64,
     /// The number of threads.
     pub jobs: usize,

@@ -126,7 +126,7 @@ impl World {
         self.input(index, Input::JobDone { id, group: id_of, outcome });
     }
 
-    /// Starts a hands process. It inspects all groups once its predecessor has finished.
+    /// Starts the hands process. It inspects all groups once its predecessor has finished.
     pub(crate) fn hands_begin(&mut self, index: usize) {
         let look = self.duration(10, 300);
         let node = &self.nodes[index];

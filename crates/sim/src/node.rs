@@ -16,11 +16,15 @@ use systole_wire::TextStream;
 pub struct Disk {
     /// The byte that is repeated to form the node's UUID.
     pub identity: u8,
+    /// The last persisted generation.
     pub generation: u64,
+    /// The newest number and the failed stops of each peer.
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
     /// The maintenance record, and the wall-clock second at which it was written.
     pub pause: Option<(Pause, u64)>,
+    /// The persisted quorum rule.
     pub agreed: Option<Agreed>,
+    /// The persisted write grants.
     pub rights: Records,
 }
 
@@ -52,7 +56,9 @@ pub(crate) enum Waiting {
 /// A node of the simulated cluster.
 #[derive(Debug, Clone)]
 pub struct Node {
+    /// The name in ha.cf.
     pub name: NodeName,
+    /// The configuration in use.
     pub settings: Settings,
     /// A changed configuration, which takes effect at the next start.
     pub files: Option<Settings>,
@@ -60,11 +66,13 @@ pub struct Node {
     pub core: Option<Brain>,
     /// The node runs Heartbeat, and the oracle does not check it.
     pub old: bool,
+    /// The state directory.
     pub disk: Disk,
     /// A backup of the disk, taken at the first start.
     pub backup: Disk,
     /// The error of the wall clock, in seconds.
     pub wall_error_s: i64,
+    /// The monotonic clock.
     pub clock: Clock,
     /// The actual state of each group.
     pub resources: Vec<Resource>,
@@ -90,7 +98,7 @@ pub struct Node {
     pub(crate) thawed_at: Option<u64>,
     /// The number of disk writes in progress.
     pub(crate) keeping: u32,
-    /// A new generation is waiting for a hands process to persist it.
+    /// A new generation is waiting for the next hands process to persist it.
     pub(crate) unkept: bool,
     pub(crate) disk_manners: DiskManners,
     /// The number of active faults that give it a key which no other node has.

@@ -2,7 +2,7 @@
 //! node.
 //!
 //! The model proves nothing about Heartbeat: the lab tests the real one. It omits `auto_failback legacy`, ipfail, and
-//! clusters of more than two nodes. This file holds its life cycle and timers.
+//! clusters of more than two nodes. This file holds start-up, shutdown and timers.
 
 mod numbers;
 mod resources;

@@ -53,6 +53,7 @@ pub struct Timeline {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("cannot simulate this configuration: {group} does not run even without a fault; run `systole check`")]
 pub struct NeverServed {
+    /// The display name of the group.
     pub group: String,
 }
 

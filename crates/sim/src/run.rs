@@ -20,10 +20,15 @@ const CLOCK_ERROR: i64 = 100_000;
 /// The result of a run.
 #[derive(Debug)]
 pub struct Report {
+    /// The seed, or 0 for an explicit script.
     pub seed: u64,
+    /// The first violation, which ended the run.
     pub violation: Option<Violation>,
+    /// The world time at the end.
     pub simulated_ns: u64,
+    /// The injected faults.
     pub injected: Injected,
+    /// The statistics of the run.
     pub totals: Totals,
     /// The number of group starts.
     pub starts: u64,

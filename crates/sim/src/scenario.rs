@@ -23,7 +23,9 @@ pub use story::{Already, Line, Story};
 /// A parsed scenario.
 #[derive(Debug, Clone)]
 pub struct Scenario {
+    /// The cluster, with the story's settings applied.
     pub plan: Plan,
+    /// The contents of story.txt.
     pub story: Story,
 }
 
@@ -32,7 +34,9 @@ pub struct Scenario {
 pub struct Played {
     /// The text to compare with `expected.txt`.
     pub told: String,
+    /// The first violation, which ended the run.
     pub violation: Option<Violation>,
+    /// The structured log.
     pub chronicle: Chronicle,
     /// The world time at the end of the run, in nanoseconds.
     pub end: u64,
@@ -41,12 +45,16 @@ pub struct Played {
 /// The reason why a scenario cannot be loaded.
 #[derive(Debug, Error)]
 pub enum Unplayable {
+    /// A file cannot be read.
     #[error("cannot read {file}: {why}")]
     Unreadable { file: String, why: io::Error },
+    /// A configuration has errors.
     #[error("the configuration of {node} is invalid:\n{why}")]
     Refused { node: String, why: crate::plan::Refused },
+    /// A node's own configuration differs too much to be simulated.
     #[error("the configuration of {node} has other nodes, groups or links than the common one")]
     Unlike { node: String },
+    /// story.txt has an invalid line.
     #[error("story.txt: {0}")]
     Misread(#[from] crate::script::Misread),
 }

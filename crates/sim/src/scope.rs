@@ -35,9 +35,13 @@ pub enum Case {
 /// The fault that is injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Breakage {
+    /// A short power failure.
     Power,
+    /// The heart process is killed.
     Heart,
+    /// The hands process is killed.
     Hands,
+    /// A stall longer than deadtime.
     Pause,
 }
 
@@ -67,7 +71,9 @@ impl fmt::Display for Case {
 /// A case that broke a rule.
 #[derive(Debug)]
 pub struct Broken {
+    /// The variation that failed.
     pub case: Case,
+    /// The first violation.
     pub violation: Violation,
 }
 

@@ -19,7 +19,9 @@ pub use trouble::{Ailment, FenceFault, Misdeed, Trouble};
 pub struct Script {
     /// The seed for packet loss, latencies and the durations of agents. It does not affect the actions.
     pub dice: u64,
+    /// The cluster.
     pub plan: Plan,
+    /// The actions.
     pub acts: Vec<Step>,
     /// The checks after the last action.
     pub ending: Ending,
@@ -30,6 +32,7 @@ pub struct Script {
 pub struct Step {
     /// Milliseconds since the beginning.
     pub at_ms: u64,
+    /// The action.
     pub act: Act,
 }
 
@@ -46,47 +49,25 @@ pub enum Ending {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
     /// Starts the daemon, unless it is running.
-    Boot {
-        node: usize,
-    },
+    Boot { node: usize },
     /// Cuts the node's power, and restores it after `back_ms`, if given.
-    PowerCut {
-        node: usize,
-        back_ms: Option<u64>,
-    },
-    KillHeart {
-        node: usize,
-    },
-    KillHands {
-        node: usize,
-    },
+    PowerCut { node: usize, back_ms: Option<u64> },
+    /// Kills the heart process.
+    KillHeart { node: usize },
+    /// Kills the hands process, which is restarted at once.
+    KillHands { node: usize },
     /// Stalls the heart process.
-    Pause {
-        node: usize,
-        ms: u64,
-    },
+    Pause { node: usize, ms: u64 },
     /// Kills both processes at once, so that neither releases anything. Restarts the daemon after `back_ms`, if given.
-    KillBoth {
-        node: usize,
-        back_ms: Option<u64>,
-    },
+    KillBoth { node: usize, back_ms: Option<u64> },
     /// An operator runs a command.
-    Ask {
-        node: usize,
-        ask: Ask,
-    },
+    Ask { node: usize, ask: Ask },
     /// An attacker replays recorded frames.
-    Replay {
-        to: usize,
-    },
+    Replay { to: usize },
     /// An attacker replays frames that were never delivered.
-    ReplayUnheard {
-        to: usize,
-    },
+    ReplayUnheard { to: usize },
     /// Kills the heart process, and replays recorded frames to it as it restarts.
-    ReplayNewborn {
-        to: usize,
-    },
+    ReplayNewborn { to: usize },
     /// An attacker with the key forges a message of a node, numbered far ahead.
     Forge {
         from: usize,
@@ -95,68 +76,33 @@ pub enum Act {
         life: bool,
     },
     /// An attacker without the key forges shutdown messages, claims and legacy standby requests.
-    Keyless {
-        from: usize,
-        to: usize,
-    },
+    Keyless { from: usize, to: usize },
     /// Delivers truncated, concatenated or corrupted frames.
-    Malformed {
-        to: usize,
-    },
+    Malformed { to: usize },
     /// An operator manually removes the address and stops a service of a group.
-    ByHand {
-        node: usize,
-        group: usize,
-    },
+    ByHand { node: usize, group: usize },
     /// The next write to the state directory fails.
-    SyncFails {
-        node: usize,
-    },
+    SyncFails { node: usize },
     /// Stalls the heart process on all nodes.
-    PauseAll {
-        ms: u64,
-    },
+    PauseAll { ms: u64 },
     /// Freezes the whole node, including its clock and its addresses. With `told` the node notices afterwards, as after
     /// a suspend; a paused VM does not.
-    Freeze {
-        node: usize,
-        ms: u64,
-        told: bool,
-    },
+    Freeze { node: usize, ms: u64, told: bool },
     /// Damages persistent state, which the daemon notices at its next start.
-    Harm {
-        node: usize,
-        harm: Harm,
-    },
+    Harm { node: usize, harm: Harm },
     /// Cuts the power and reverts disk and clock, as on a read-only image, so that the next incarnation reuses the
     /// generation number. An attacker then replays the responses that the previous incarnation received.
-    Anew {
-        node: usize,
-        back_ms: u64,
-    },
+    Anew { node: usize, back_ms: u64 },
     /// The wall clock steps.
-    StepClock {
-        node: usize,
-        seconds: i64,
-    },
+    StepClock { node: usize, seconds: i64 },
     /// An operator runs the same command on all nodes at once.
-    AskAll {
-        ask: Ask,
-    },
+    AskAll { ask: Ask },
     /// The operator changes a file of one node and restarts it.
-    Reload {
-        node: usize,
-    },
+    Reload { node: usize },
     /// Starts a fault that lasts for `ms`, or until everything is repaired.
-    Trouble {
-        trouble: Trouble,
-        ms: Option<u64>,
-    },
+    Trouble { trouble: Trouble, ms: Option<u64> },
     /// Moves the leader of the application that a group follows to this node.
-    Lead {
-        node: usize,
-        group: usize,
-    },
+    Lead { node: usize, group: usize },
     /// Restarts the witness host, or empties the witness store.
     WitnessForgets,
     /// Repairs all faults: links, agents, stalls and power.

@@ -14,7 +14,9 @@ const PLAYS_MAX: usize = 3000;
 /// The result of shrinking a script.
 #[derive(Debug, Clone)]
 pub struct Shrunk {
+    /// The shortest script found.
     pub script: Script,
+    /// The violation that it causes.
     pub violation: Violation,
     /// The number of actions in the original script.
     pub acts_before: usize,

@@ -50,11 +50,17 @@ pub struct TraceLine {
 /// One simulated cluster. A clone continues independently from the same state.
 #[derive(Debug, Clone)]
 pub struct World {
+    /// The world time in nanoseconds.
     pub now: u64,
+    /// The description of the cluster.
     pub plan: Plan,
+    /// The nodes in configuration order.
     pub nodes: Vec<Node>,
+    /// The links, which all nodes share.
     pub links: Vec<(LinkName, Medium)>,
+    /// The faults injected so far.
     pub injected: Injected,
+    /// The checker of invariants.
     pub oracle: Oracle,
     /// The human-readable trace, if requested.
     pub story: Option<Vec<TraceLine>>,
@@ -79,10 +85,13 @@ pub struct World {
     pub(crate) lengths: Vec<(Shape, usize)>,
     /// The oracle checks the invariants. Otherwise the simulation continues whatever happens.
     pub judged: bool,
+    /// The number of start jobs so far.
     pub starts: u64,
+    /// The number of stop jobs so far.
     pub stops: u64,
     pub(crate) totals: Totals,
     pub(crate) standing_now: Vec<Now>,
+    /// The main random generator.
     pub random: Random,
     pub(crate) wires: Vec<Wire>,
     pub(crate) weather: Weather,

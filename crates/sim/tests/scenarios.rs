@@ -32,8 +32,19 @@ fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
 
 #[test]
 fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
-    let chance =
-        ["loss", "duplicate", "corrupt", "noise", "delay", "witness-slow", "replay", "mended", "copy ", "database "];
+    let chance = [
+        "loss",
+        "duplicate",
+        "corrupt",
+        "noise",
+        "delay",
+        "witness-slow",
+        "replay",
+        "repaired",
+        "mended",
+        "copy ",
+        "database ",
+    ];
     if blesses() {
         return;
     }

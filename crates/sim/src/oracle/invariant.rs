@@ -97,9 +97,11 @@ impl Invariant {
 /// A rule that was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
+    /// The violated invariant.
     pub invariant: Invariant,
     /// The world time in nanoseconds.
     pub at: u64,
+    /// A description for developers.
     pub what: String,
 }
 

@@ -13,6 +13,7 @@ const AUTHKEYS: &str = "auth 1\n1 sha1 a-key-that-protects-nothing\n";
 /// An invalid configuration, with all its diagnostics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
+    /// The parser's errors and warnings.
     pub diagnostics: Vec<Diagnostic>,
 }
 

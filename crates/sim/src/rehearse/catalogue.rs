@@ -40,6 +40,7 @@ pub struct Incident {
     pub name: String,
     /// The description: `the cable of eth0 is unplugged on alpha`.
     pub what: String,
+    /// The class for the protection level.
     pub kind: Kind,
     /// The actions, timed from the start of the incident.
     pub acts: Vec<Step>,

@@ -34,6 +34,7 @@ pub struct Proposal {
     pub line: Option<String>,
     /// Address expiry must be switched on.
     pub expire: bool,
+    /// The level after the change.
     pub level: u8,
 }
 

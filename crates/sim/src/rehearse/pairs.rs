@@ -12,11 +12,13 @@ use crate::script::Step;
 pub struct Pair {
     /// The catalogue index of the incident that came first in the worst run.
     pub first: usize,
+    /// The catalogue index of the other incident.
     pub second: usize,
     /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
     /// The worst outcome of any group.
     pub course: Course,
+    /// The index of the group with the worst outcome.
     pub group: usize,
     /// One of the two incidents causes a split brain by itself.
     pub expected: bool,
@@ -25,6 +27,7 @@ pub struct Pair {
 /// Counts of pairs by result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Summary {
+    /// The number of pairs simulated.
     pub pairs: usize,
     /// Pairs that cause a split brain in their worst order.
     pub two_masters: usize,

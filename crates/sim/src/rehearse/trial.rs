@@ -64,7 +64,9 @@ pub struct Course {
 /// An incident and its runs. Each run has one outcome for each group.
 #[derive(Debug, Clone)]
 pub struct Row {
+    /// The simulated incident.
     pub incident: Incident,
+    /// The outcomes, by run and group.
     pub runs: Vec<Vec<Course>>,
 }
 

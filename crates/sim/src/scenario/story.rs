@@ -19,10 +19,11 @@ pub struct Story {
     pub already: Vec<Already>,
     /// `show jobs links`: the optional topics of the timeline.
     pub shown: Vec<String>,
+    /// The actions in chronological order.
     pub acts: Vec<Step>,
     /// The source text of each action.
     pub lines: Vec<Line>,
-    /// `end +30` after the last act, or `end mended`.
+    /// `end +30` after the last act, or `end repaired`.
     pub ending: Ending,
     /// `breaks S2`: an invariant that this story is known to violate.
     pub breaks: Option<String>,
@@ -31,14 +32,18 @@ pub struct Story {
 /// The time and source text of an action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
+    /// The time since the start.
     pub at_ms: u64,
+    /// The text without the time.
     pub words: String,
 }
 
 /// A resource that runs on a node before the daemon starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Already {
+    /// The index of the node.
     pub node: usize,
+    /// The index of the group.
     pub group: usize,
     /// The service address is up too. Otherwise only the service runs, as if started at boot.
     pub address: bool,
@@ -105,7 +110,7 @@ impl Story {
     fn about(&mut self, words: &[&str], plan: &mut Plan) -> Result<bool, ScriptError> {
         match *words {
             ["dice", number] => self.dice = number.parse().map_err(|_| ScriptError::Seed(number.into()))?,
-            ["end", "mended"] => self.ending = Ending::Mended,
+            ["end", "repaired" | "mended"] => self.ending = Ending::Mended,
             ["end", span] => self.ending = Ending::After { ms: end_ms(span)? },
             ["old", node] => {
                 if plan.count() != 2 || plan.settings.iter().any(|s| s.failback == Failback::Legacy) {

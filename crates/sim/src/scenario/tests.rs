@@ -30,7 +30,10 @@ fn what_is_wrong_in_a_story_is_named_with_its_line() {
     for (text, said) in [
         ("# x\n0 boot ada\n", "line 2: the story needs a last line such as `end +30`"),
         ("0 boot ada\nend +3\n", "line 1: the story must start with a comment that describes it"),
-        ("# x\nend 3\n", "line 2: invalid end `3`: expected the seconds after the last action, such as +30"),
+        (
+            "# x\nend 3\n",
+            "line 2: invalid end `3`: expected `repaired`, or the seconds after the last action, such as +30",
+        ),
         (
             "# x\nclock ada 3\nend +3\n",
             "line 2: invalid clock drift `3`: expected a signed percentage below 6%, such as +0.5% or -1%",
@@ -50,7 +53,7 @@ fn a_power_cut_is_told_in_a_few_lines_with_its_figures() {
         "20.0  *    power-cut ada\n",
         "  =    192.0.2.80: down, no node has the address\n",
         "  bob  ada is dead, no heartbeat for ",
-        "  bob  starts 192.0.2.80: ada has no power: its end of ",
+        "  bob  starts 192.0.2.80: ada has lost power: the signal on ",
         "  =    192.0.2.80: runs on bob, after ",
         "\noracle: no invariant broken in 40.0 s\n",
     ] {

@@ -12,8 +12,11 @@ use systole_core::{Ask, Failback, LinkName, NodeName, Which};
 /// A transition, and the cluster in which it happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Situation {
+    /// The transition.
     pub what: What,
+    /// The value of `auto_failback`.
     pub failback: Failback,
+    /// The number of nodes.
     pub nodes: usize,
     /// The number of groups. Each has a different home node.
     pub groups: usize,
@@ -30,7 +33,9 @@ pub enum What {
     Return,
     /// The first group is about to be stopped for its failback.
     Failback,
+    /// An operator runs `standby` on the active node.
     Standby,
+    /// An operator runs `takeover` on the standby.
     Takeover,
     /// A switchover to a node on which the start fails.
     StandbyIntoFailure,
@@ -38,8 +43,11 @@ pub enum What {
     Heal,
     /// A stalled node resumes after its address has expired and its peer has taken over.
     Thaw,
+    /// The active node shuts down.
     Shutdown,
+    /// The active node's hands process is killed.
     HandsKilled,
+    /// The active node's heart process is killed.
     HeartKilled,
     /// The service interface is unplugged, while a second link still works.
     Unplug,

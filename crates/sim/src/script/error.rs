@@ -67,7 +67,7 @@ pub enum ScriptError {
     #[error("invalid number `{0}`: expected a whole number above 0")]
     NotPositive(String),
     /// The argument of `end` cannot be parsed.
-    #[error("invalid end `{0}`: expected the seconds after the last action, such as +30")]
+    #[error("invalid end `{0}`: expected `repaired`, or the seconds after the last action, such as +30")]
     End(String),
     /// The story has no `end` line.
     #[error("the story needs a last line such as `end +30`")]

@@ -42,6 +42,7 @@ const AILMENTS: [(Ailment, &str); 8] = [
 pub struct Misread {
     /// The line number, counted from 1.
     pub line: usize,
+    /// The problem with the line.
     pub what: ScriptError,
 }
 

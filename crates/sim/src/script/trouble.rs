@@ -4,160 +4,84 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
     /// All links lose frames.
-    Loss {
-        per_mille: u64,
-    },
-    Duplicate {
-        per_mille: u64,
-    },
-    Corrupt {
-        per_mille: u64,
-    },
+    Loss { per_mille: u64 },
+    /// LANs deliver some frames twice.
+    Duplicate { per_mille: u64 },
+    /// All links corrupt some frames.
+    Corrupt { per_mille: u64 },
     /// Serial links insert and drop bytes.
-    Noise {
-        per_mille: u64,
-    },
-    Delay {
-        ms: u64,
-    },
+    Noise { per_mille: u64 },
+    /// LANs delay each frame by up to this long.
+    Delay { ms: u64 },
     /// One link drops all traffic, but keeps its carrier.
-    Silent {
-        link: usize,
-    },
+    Silent { link: usize },
     /// A node is cut off from all others.
-    Alone {
-        node: usize,
-    },
+    Alone { node: usize },
     /// A firewall drops all heartbeats from and to a node, and nothing else.
-    Filtered {
-        node: usize,
-    },
+    Filtered { node: usize },
     /// A firewall drops the heartbeats from one node to another, and nothing else.
-    FilteredTo {
-        from: usize,
-        to: usize,
-    },
+    FilteredTo { from: usize, to: usize },
     /// All traffic from one node to another is dropped.
-    OneWay {
-        from: usize,
-        to: usize,
-    },
+    OneWay { from: usize, to: usize },
     /// Traffic from one node to another is dropped on one link.
-    OneWayOn {
-        from: usize,
-        to: usize,
-        link: usize,
-    },
+    OneWayOn { from: usize, to: usize, link: usize },
     /// Two nodes are partitioned from each other.
-    Pair {
-        one: usize,
-        other: usize,
-    },
+    Pair { one: usize, other: usize },
     /// A cable is unplugged.
-    Carrier {
-        node: usize,
-        link: usize,
-    },
+    Carrier { node: usize, link: usize },
     /// A switch port drops all traffic, but keeps its carrier.
-    Port {
-        node: usize,
-        link: usize,
-    },
+    Port { node: usize, link: usize },
     /// The router answers nobody.
     Router,
-    Agent {
-        misdeed: Misdeed,
-        node: usize,
-        group: usize,
-    },
+    /// A group's agent or service is faulty on one node.
+    Agent { misdeed: Misdeed, node: usize, group: usize },
     /// Some frames come very much later than others.
-    Tail {
-        per_mille: u64,
-    },
+    Tail { per_mille: u64 },
     /// Some frames arrive one to three keepalives late.
-    Reorder {
-        per_mille: u64,
-    },
+    Reorder { per_mille: u64 },
     /// A link alternates between working and losing everything (Gilbert-Elliott).
-    Bursts {
-        link: usize,
-    },
+    Bursts { link: usize },
     /// A link loses and regains its carrier with this period.
-    Flapping {
-        node: usize,
-        link: usize,
-        ms: u64,
-    },
+    Flapping { node: usize, link: usize, ms: u64 },
     /// The heart process gets the CPU only briefly.
-    Starved {
-        node: usize,
-    },
+    Starved { node: usize },
     /// The heart process is busy with junk traffic most of the time, in short bursts.
-    Flood {
-        node: usize,
-    },
+    Flood { node: usize },
     /// Another host sends heartbeats with this node's name and a different UUID.
-    Clone {
-        node: usize,
-    },
+    Clone { node: usize },
     /// Memory is short: the heart process stalls on paging, and the kernel occasionally kills a daemon process.
-    OutOfMemory {
-        node: usize,
-    },
+    OutOfMemory { node: usize },
     /// A ping node stops answering all nodes, or only the node `by`, while heartbeats still pass.
-    Unanswered {
-        host: usize,
-        by: Option<usize>,
-    },
+    Unanswered { host: usize, by: Option<usize> },
     /// The application of a group has no leader.
-    Leaderless {
-        group: usize,
-    },
+    Leaderless { group: usize },
     /// The leader check gets no response on this node.
-    Mute {
-        node: usize,
-        group: usize,
-    },
+    Mute { node: usize, group: usize },
     /// The hands process cannot fork.
-    ForkFails {
-        node: usize,
-    },
+    ForkFails { node: usize },
     /// Nothing can be written.
-    DiskFull {
-        node: usize,
-    },
+    DiskFull { node: usize },
     /// Nothing can be read or written.
-    DiskUnreadable {
-        node: usize,
-    },
+    DiskUnreadable { node: usize },
     /// Writes hang, and the daemon cannot start.
-    DiskHangs {
-        node: usize,
-    },
+    DiskHangs { node: usize },
+    /// The witness is faulty.
     Witness(Ailment),
     /// The fence of that node is broken.
-    Fence {
-        node: usize,
-        fault: FenceFault,
-    },
+    Fence { node: usize, fault: FenceFault },
     /// The node's key differs from that of its peers.
-    WrongKey {
-        node: usize,
-    },
+    WrongKey { node: usize },
 }
 
 /// A fault of the witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ailment {
+    /// No node reaches the witness.
     Down,
     /// One node does not reach it.
-    CutFrom {
-        node: usize,
-    },
+    CutFrom { node: usize },
     /// Each way takes up to this long.
-    Slow {
-        ms: u64,
-    },
+    Slow { ms: u64 },
     /// Half of the responses are lost, although their requests took effect.
     Mute,
     /// The witness's disk is full.
@@ -186,9 +110,13 @@ pub enum FenceFault {
 /// A fault of an agent or its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Misdeed {
+    /// Every start fails.
     StartFails,
+    /// Every stop fails.
     StopFails,
+    /// Agents hang until their timeout.
     Hangs,
+    /// Agents take most of their timeout.
     Slow,
     /// The start reports success and adds the address, but the service does not run.
     StartLies,

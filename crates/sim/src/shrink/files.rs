@@ -22,7 +22,7 @@ pub fn paste(shrunk: &Shrunk) -> String {
     text.push_str(&words(&shrunk.script.acts, plan));
     match shrunk.script.ending {
         Ending::After { ms } => drop(writeln!(text, "end +{}", ms.div_ceil(1000))),
-        Ending::Mended => text.push_str("end mended\n"),
+        Ending::Mended => text.push_str("end repaired\n"),
     }
     text
 }
