@@ -47,10 +47,8 @@ impl PortsFile {
             Found::Unreadable(_) => None,
         };
         if content.is_none() {
-            let text = format!(
-                "Cannot read the file {FILE} in the state directory; the service probe will learn its \
-                     content again."
-            );
+            let text =
+                format!("Cannot read the file {FILE} in the state directory; service ports will be detected again.");
             let _ = reports.send(Report::Note { level: Level::Warn, text });
         }
         PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }

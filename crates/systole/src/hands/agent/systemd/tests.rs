@@ -34,7 +34,7 @@ const UNITS: [(&str, &str); 5] = [
 const DRIVER: &str = "/usr/local/bin/driver";
 
 /// `ours` is ordered like Systole's unit. `managed` is empty with PartOf servers, like Debian's postgresql.service. The
-/// test executable plays a hands process that stops its services because its own unit is stopping.
+/// test executable plays the hands process, which stops its services because its own unit is stopping.
 const HANDING_OVER: [(&str, &str); 5] = [
     ("all.target", "[Unit]\nDefaultDependencies=no\nBefore=ours.service managed.service\n"),
     (
