@@ -48,5 +48,6 @@ fn files_with_faults_are_refused_with_all_of_them() {
 
 #[test]
 fn files_that_name_no_node_are_refused() {
-    assert!(Plan::from_files("bcast eth0\n", "").unwrap_err().to_string().contains("names no node"));
+    let refused = Plan::from_files("bcast eth0\n", "").unwrap_err();
+    assert!(refused.diagnostics.iter().any(|diagnostic| diagnostic.code == "no-nodes"), "{refused}");
 }

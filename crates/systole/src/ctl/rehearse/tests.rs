@@ -160,7 +160,7 @@ fn the_level_in_force_follows_the_links() {
     let found = |status: &systole_core::Status| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
-    assert!(derived.missing.contains("need a witness"), "{}", derived.missing);
+    assert!(derived.missing.contains("without a witness"), "{}", derived.missing);
     // A failed link counts as if it were not configured.
     let serial = systole_core::LinkName("/dev/ttyS0".into());
     for part in 0..2 {
@@ -174,11 +174,14 @@ fn the_level_in_force_follows_the_links() {
         let now = found(&lame).unwrap().now.unwrap();
         assert_eq!((now.level, now.faults.without, now.faults.fixed), (0, vec![serial.clone()], vec![]), "{part}");
         let line = in_force(&lame, &[], &paths(root.path())).text;
-        assert!(line.starts_with("Protection level 0 of 4, as /dev/ttyS0 does not work: a network fault"), "{line}");
         assert!(
-            line.contains("missing for 1: if eth0 fails")
+            line.starts_with("Protection level 0 of 4, because /dev/ttyS0 does not work: a network fault"),
+            "{line}"
+        );
+        assert!(
+            line.contains("why not level 1: if eth0 fails")
                 && !line.contains("ha.cf")
-                && line.contains("once that is fixed: 2, no single"),
+                && line.contains("once that is fixed: level 2, no single"),
             "{line}"
         );
     }
@@ -228,15 +231,18 @@ fn while_an_address_does_not_expire_the_level_is_that_of_expire_off() {
         let by_files = in_force(&samples::status(), &[], &paths(off.path()));
         let by_files = by_files.detail.unwrap();
         assert_eq!((by_files.level, &by_files.means), (now.level, &now.means));
-        assert_eq!(by_files.missing, format!("{}; `#@ expire on` in ha.cf of all nodes gives {level}", now.missing));
+        assert_eq!(
+            by_files.missing,
+            format!("{}; `#@ expire on` in ha.cf on all nodes gives level {level}", now.missing)
+        );
     }
     let root = pair(MEDIA);
     let text = in_force(&samples::status(), &[address], &paths(root.path())).text;
     let expected = "\
-Protection level 0 of 4, as 192.168.1.236 does not expire: a network fault can cause a split brain
-  missing for 1: if the daemon on alpha is killed, the address of 192.168.1.236 does not expire, \
+Protection level 0 of 4, because 192.168.1.236 does not expire: a network fault can cause a split brain
+  why not level 1: if the daemon on alpha is killed, the address of 192.168.1.236 does not expire, \
 and a failure of eth0 then starts the group on a second node
-  once that is fixed: 2, no single fault causes a split brain (more: systole rehearse)";
+  once that is fixed: level 2, no single fault causes a split brain (details: systole rehearse)";
     assert_eq!(text, expected);
 }
 
