@@ -1,6 +1,6 @@
 //! Decides whether the next failover would work, from the evidence that this node has.
 
-use super::safeguards::is_unready_standby;
+use super::safeguards::{is_unready_standby, title};
 use super::stands::{Stands, stands};
 use super::{FRESH_MS, found, joined, worst};
 use crate::protocol::{Finding, Found};
@@ -24,9 +24,9 @@ pub enum FailoverReadiness<'a> {
     /// The group with this label cannot fail over.
     Blocked(&'a str, FailoverBlocker),
     /// The check of this safeguard has failed.
-    SafeguardFailed(&'a str),
+    SafeguardFailed(String),
     /// There is no recent evidence for this safeguard.
-    SafeguardUnverified(&'a str),
+    SafeguardUnverified(String),
     /// Some other problem degrades the status, and may affect a failover.
     Degraded,
     /// Maintenance is on, for some or all groups.
@@ -63,10 +63,10 @@ pub fn readiness<'a>(status: &'a Status, age_ms: u64, found: &Found) -> Failover
     }
     let check_with = |result| status.safeguards.iter().find(|check| check.result == result);
     if let Some(check) = check_with(Health::Failed) {
-        return FailoverReadiness::SafeguardFailed(&check.subject);
+        return FailoverReadiness::SafeguardFailed(title(check, status));
     }
     if let Some(check) = check_with(Health::Unknown) {
-        return FailoverReadiness::SafeguardUnverified(&check.subject);
+        return FailoverReadiness::SafeguardUnverified(title(check, status));
     }
     if worst(&found::troubles(status, age_ms, found)) > 0 {
         return FailoverReadiness::Degraded;

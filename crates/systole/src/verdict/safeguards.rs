@@ -40,9 +40,30 @@ pub fn is_unready_standby(group: &GroupStatus, findings: &[Finding]) -> bool {
     seems_ready && findings.iter().any(|finding| finding.makes_unready(&group.key))
 }
 
+/// Returns the subject of a check for display. A replica's subject is a stable metric label that ends in its group's
+/// key, which is replaced with the group's name.
+pub fn title(check: &Check, status: &Status) -> String {
+    if check.safeguard == Safeguard::Replica
+        && let Some(group) = status.groups.iter().find(|group| check.subject.ends_with(&format!(" {}", group.key)))
+    {
+        return format!("the replica of {}", group.label());
+    }
+    check.subject.clone()
+}
+
 /// The age of a check's evidence.
 pub fn age(check: &Check) -> String {
     check.age_ms.map_or_else(|| "no answer yet".to_owned(), |age| format!("last answer {} ago", span(age)))
+}
+
+#[cfg(test)]
+#[test]
+fn replica_is_shown_by_the_name_of_its_group() {
+    let mut status = crate::samples::status();
+    status.groups[0].name = Some("shop".into());
+    let subject = format!("the replica of {}", status.groups[0].key);
+    let check = Check { safeguard: Safeguard::Replica, subject, result: Health::Healthy, reason: None, age_ms: None };
+    assert_eq!(title(&check, &status), "the replica of shop");
 }
 
 #[cfg(test)]

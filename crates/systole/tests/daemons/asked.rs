@@ -1,5 +1,5 @@
-//! What a daemon says of itself at its control socket. Most waits look at it, many times a second: no program is started for it.
-//! Not here: what `systole status` makes of it, as troubles and the protection level (`Member::shown`).
+//! Reads a daemon's status directly from its control socket, so that frequent polling spawns no processes. See
+//! `Member::shown` for the output of `systole status --json`.
 
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -8,10 +8,10 @@ use std::time::Duration;
 use systole_core::Ask;
 use systole_lab::Node;
 
-/// No daemon that lives takes longer to answer.
+/// The timeout for a response.
 const WITHIN: Duration = Duration::from_secs(5);
 
-/// The status, with the rivals beside it; null while no daemon answers.
+/// Returns the status, including address conflicts, or null if the daemon does not respond.
 pub fn status(node: &Node) -> Value {
     let mut told = told(node).unwrap_or_default();
     let mut status = told["answer"]["status"].take();
@@ -21,9 +21,9 @@ pub fn status(node: &Node) -> Value {
     status
 }
 
-/// All that it says.
+/// Returns the complete response.
 pub fn told(node: &Node) -> anyhow::Result<Value> {
-    // The root of that machine, seen from this one.
+    // Reach the socket through the lab machine's root directory.
     let mut stream = UnixStream::connect(format!("/proc/{}/root/run/systole/control", node.pid()?))?;
     stream.set_read_timeout(Some(WITHIN))?;
     stream.write_all(format!("{}\n", json!({ "ask": Ask::Status })).as_bytes())?;

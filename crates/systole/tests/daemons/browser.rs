@@ -1,5 +1,4 @@
-//! A real Chromium with the screen of a phone, on a third machine of the lab, driven by Debian's chromedriver.
-//! Not here: any scenario (web, pictures).
+//! Runs Chromium with a phone-sized screen on a third lab machine, controlled through chromedriver.
 
 use crate::pair::{Member, Pair, write};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -64,7 +63,7 @@ impl Browser {
         self.call("execute/sync", &json!({ "script": script, "args": [] }))
     }
 
-    /// Waits until all these words stand in the first screen.
+    /// Waits until all `parts` are visible without scrolling.
     pub fn shows(&self, pair: &Pair, parts: &[&str]) {
         let script = "const seen = (it) => it.checkVisibility() && it.getBoundingClientRect().bottom <= innerHeight;\
                       return [...document.querySelectorAll('header, li, .node')].filter(seen).map((it) => it.innerText).join('|')";
@@ -79,7 +78,7 @@ impl Browser {
         });
     }
 
-    /// The window of a phone or of a desk, by day or by night.
+    /// Sets the window width and the colour scheme.
     pub fn look_like(&self, width: u32, scheme: &str) {
         let size = json!({ "width": width, "height": 700, "deviceScaleFactor": 1, "mobile": width < 500 });
         self.devtools("Emulation.setDeviceMetricsOverride", &size);

@@ -1,19 +1,19 @@
-//! What cables tell of the other machine: a power cut is answered at once, and everything that looks like one is not.
-//! Not here: the same in virtual time (crates/core, the simulator).
+//! Power failure detection through direct cables: a power failure causes an immediate failover, and similar faults do
+//! not.
 use crate::pair::{HARESOURCES, Pair, pair, pair_over, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// That of the tutorial. With rare heartbeats only the answers to a node's questions show in time that its peer lives.
+/// The tutorial's interval. With such infrequent heartbeats, only probe replies show in time that the peer is alive.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// Gives a pair rare heartbeats. Host probes get a long floor, so that they cannot find a power cut before the cable does.
+/// Configures infrequent heartbeats and a long host probe timeout, so that the cable detects a power failure first.
 fn slow(pair: Pair, deadtime: u64) -> Pair {
     pair.edit(|text| text.replace("keepalive 200ms", &format!("keepalive {}", KEEPALIVE.as_secs())));
     pair.with_times(deadtime, 120).with_line("#@ fastdead 8")
 }
 
-/// What the serial cable of a node says of the other machine.
+/// Returns the peer's power state as seen on this node's serial link.
 fn power(pair: &Pair, node: &str) -> String {
     let member = if node == "alpha" { &pair.alpha } else { &pair.beta };
     member.status().power().unwrap_or_default().to_owned()
@@ -23,16 +23,16 @@ fn powered(pair: &Pair) {
     pair.wait("both cables to report power", |pair| Ok(power(pair, "alpha") == "on" && power(pair, "beta") == "on"));
 }
 
-/// Cuts the power of the active node. The standby takes over because of that cable, and not because of a silence.
+/// Cuts the active node's power, and checks that the cable, not a timeout, triggered the failover.
 fn fails_over_by_cable(pair: &mut Pair, cable: &str) {
-    // A cable counts once it has been plugged in for a keepalive, and if the peer was heard just before on another link.
+    // A cable's signal counts only after one keepalive interval, and after a recent heartbeat on another link.
     pair.idle(KEEPALIVE).unwrap();
     pair.wait_for_heartbeat("eth0");
     let from = pair.alpha.power_cut();
     pair.settled("beta");
     pair.never_two(from);
     let why = pair.beta.systole(&["why"]).out;
-    assert!(why.contains(&format!("alpha has no power: its end of {cable} went dead")), "{why}");
+    assert!(why.contains(&format!("alpha has lost power: the signal on {cable} dropped")), "{why}");
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn a_power_cut_is_answered_at_once() {
     pair.wait("the cable to report it", |pair| Ok(power(pair, "beta") == "lost"));
 }
 
-/// Alpha serves for another second, five times as long as the examination after a cable's signal takes, and is not declared dead.
-/// Longer spans: scenarios/null-modem-pulled*.
+/// Checks that alpha stays active and is not declared dead for another second, five times as long as the probe after a
+/// lost signal. See scenarios/null-modem-pulled* for longer periods.
 fn nothing_follows(pair: &Pair, from: Instant) {
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
@@ -64,7 +64,7 @@ fn a_pulled_null_modem_a_killed_daemon_and_a_machine_that_stands_still_are_no_po
     pair.cable.restore();
     powered(&pair);
 
-    // Everything of it that can stand still; the signal stays.
+    // Suspend both daemon processes. The serial signal stays on.
     let alpha: Vec<u32> = pair.alpha.hands().into_iter().chain([pair.alpha.daemon().pid()]).collect();
     assert!(signal(&alpha, Signal::STOP));
     pair.wait_for_silence(KEEPALIVE);

@@ -1,6 +1,5 @@
-//! Random misfortunes one after the other, each of one machine, cable or host, so that another machine could always serve: for how
-//! long was there no page, for how long had two the address, and after what? `make chaos` runs it for minutes, and prints the
-//! seed first: `CHAOS_SEED=7` does the same again.
+//! Injects random faults one at a time, so that one node can always serve, and measures outages and split brains. `make
+//! chaos` runs it and prints the seed; `CHAOS_SEED=7` repeats a run.
 mod misfortune;
 
 use crate::pair::{MEDIA, Member, Pair, pair_with};
@@ -11,13 +10,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
-/// From one to the next. In between everything is mended, and the pair has time to know it.
+/// The interval between faults, which leaves time for repair and recovery.
 const PERIOD: Duration = Duration::from_secs(13);
-/// A misfortune lasts between one second and this many.
+/// The maximum duration of a fault in seconds. The minimum is one second.
 const LONGEST: u64 = 8;
-/// Pages that come later than that after another are counted as missing meanwhile.
+/// A longer gap between responses counts as an outage.
 const HITCH: Duration = Duration::from_millis(100);
-/// No single misfortune may cost more than deadtime and a start of the service.
+/// The outage limit for one fault: deadtime plus a start of the service.
 const DARK_MAX: Duration = Duration::from_secs(15);
 const TWO_MAX: Duration = Duration::from_secs(1);
 
@@ -41,12 +40,13 @@ impl Cost {
 fn line(what: &str, cost: &Cost) -> String {
     let [dark, worst, two] = [cost.dark, cost.worst, cost.two].map(|span| span.as_secs_f64());
     format!(
-        "{what:<45} {:>3} times   no page {dark:>7.3} s, {worst:>6.3} s at worst   two owners {two:.3} s",
+        "{what:<45} {:>3} times   outage {dark:>7.3} s, {worst:>6.3} s at worst   split brain {two:.3} s",
         cost.times
     )
 }
 
-/// A pair with usual times and the tutorial's links. `CHAOS_SERIAL=0` leaves it one network, and gives it a witness.
+/// Creates a pair with the default profile and the tutorial's links. `CHAOS_SERIAL=0` replaces the serial link with a
+/// witness.
 fn usual() -> (Pair, Option<Member>) {
     if number("CHAOS_SERIAL", 1) != 0 {
         return (pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n")), None);
@@ -81,7 +81,7 @@ fn run(seed: u64, span: Duration) {
         let dark = pair.prober.look(|seen| seen.dark(from, until, HITCH));
         let two = pair.holders.two_at_once(from, until).unwrap();
         println!(
-            "{:>5.0} s  {one} for {:.1} s: no page {:.3} s, two owners {:.3} s",
+            "{:>5.0} s  {one} for {:.1} s: outage {:.3} s, split brain {:.3} s",
             from.duration_since(start).as_secs_f64(),
             lasts.as_secs_f64(),
             dark.as_secs_f64(),
@@ -102,9 +102,9 @@ fn run(seed: u64, span: Duration) {
     });
     println!("{}", line("all", &all));
     assert!(all.times > 0, "no fault was tried");
-    assert!(all.worst <= DARK_MAX, "a machine was left that could have served");
-    assert!(all.two <= TWO_MAX, "two had the address");
-    // And whatever it was, it ends well.
+    assert!(all.worst <= DARK_MAX, "an outage was too long although a node could have served");
+    assert!(all.two <= TWO_MAX, "both nodes had the service address");
+    // The cluster must end up healthy.
     pair.settled(&pair.sole_holder());
 }
 

@@ -1,5 +1,5 @@
-//! The real daemon on two machines of the lab: starts, stops, stalls, splits, failures.
-//! What a step of `systole demo` shows already is not repeated here.
+//! Basic behaviour of real daemons on two lab machines: starts, stops, stalls, partitions and failures. Cases that
+//! `systole demo` covers are not repeated.
 use crate::pair::{HARESOURCES, INITDEAD, Member, Pair, TIMEOUT, kill, pair, pair_over, patient_pair, signal, write};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ fn a_stalled_owner_that_wakes_up_ends_with_one_holder_and_one_service() {
     pair.up();
     let from = Instant::now();
     pair.alpha.daemon().signal(Signal::STOP).unwrap();
-    // Nobody of ours runs there that could take the address away: the kernel does.
+    // The daemon is suspended, so the kernel must remove the address when it expires.
     pair.page("beta", from);
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.wait_until_started(&pair.beta);
@@ -69,7 +69,7 @@ fn the_only_cable_of_the_owner_pulled_is_answered_as_a_power_cut() {
     pair.up();
     let from = pair.alpha.node.unplug().unwrap();
     pair.page("beta", from);
-    pair.wait_for_log(&pair.beta, "alpha is silent on all links, and no machine answers for the address");
+    pair.wait_for_log(&pair.beta, "alpha is silent on all links, and no host answers for the service address");
     pair.settled("beta");
     pair.wait_until_started(&pair.beta);
     let back = pair.alpha.node.plug().unwrap();
@@ -93,7 +93,7 @@ fn a_clean_stop_hands_over_without_waiting_for_deadtime() {
     pair.never_two(from);
     assert_eq!(pair.alpha.apache(), NONE);
 
-    // And with auto_failback on the group goes home, once, when its home is back.
+    // With `auto_failback on`, the group fails back once when its home node returns.
     let back = Instant::now();
     pair.alpha.start();
     pair.page("alpha", back);
@@ -122,7 +122,7 @@ fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
     pair.up();
     let (from, apache, hands) = (pair.browse_patiently(), pair.alpha.apache_main(), pair.alpha.hands());
     assert_eq!(hands.len(), 1, "{:?}", pair.alpha.node.processes());
-    // As a program does that it was just starting, from a disk that hangs.
+    // Keep the bridge socket open, like a child process that is stuck loading from a hung disk.
     let pid = Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap();
     let running = pidfd_open(pid, PidfdFlags::empty()).unwrap();
     let _bridge = pidfd_getfd(running, 0, PidfdGetfdFlags::empty()).unwrap();
@@ -153,7 +153,7 @@ fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     pair.wait_for_log(&pair.alpha, "The process that runs the resources did not answer for ");
 }
 
-/// Its disk is dead: heart beats on from memory, and nothing else can begin there.
+/// Simulates a dead disk: the heart process keeps sending heartbeats from memory, but no program can start.
 #[test]
 fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
     let mut pair = pair("off", HARESOURCES).with_times(5, 60);
@@ -220,7 +220,7 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
     pair.settled("beta");
     let tried = attempts(&pair);
     assert!(tried > 0, "alpha is its home and had to try first\n{}", pair.logs());
-    // That it stays so for minutes: scenarios/start-fails-at-home.
+    // See scenarios/start-fails-at-home for longer periods.
     assert_eq!(pair.alpha.live_status().group().fitness, "failed");
     pair.settled("beta");
     assert_eq!(attempts(&pair), tried, "it wanders\n{}", pair.logs());
@@ -237,9 +237,9 @@ fn hands_says_goodbye_for_a_heart_that_was_killed() {
     pair.page("beta", from);
     pair.settled("beta");
     pair.never_two(from);
-    // By its goodbye and not by its silence.
+    // The failover must follow from the shutdown notice, not from a timeout.
     assert_eq!(pair.alpha.apache(), NONE);
-    pair.wait_for_log(&pair.alpha, "The other nodes are told that everything here is released.");
+    pair.wait_for_log(&pair.alpha, "Notified the peers that all resources on this node are stopped.");
     pair.wait_for_log(&pair.beta, "Received shutdown notice from 'alpha'.");
     assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
 }
@@ -277,7 +277,7 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
     }
     pair.up();
     let said = |member: &Member| member.node.run(&["cat", "/var/marker"]).unwrap().out;
-    // Addresses come before it and go after it; both stand while it starts and stops.
+    // Both addresses must be up while the script starts and stops.
     assert_eq!(said(&pair.alpha), "start one two 2\n", "{}", pair.logs());
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, pair.logs());
@@ -294,7 +294,7 @@ fn an_address_that_somebody_removes_is_put_back() {
     let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     pair.alpha.node.sh("ip addr del 192.168.1.236/24 dev eth0").unwrap().ok("del").unwrap();
-    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by somebody else; it is put back");
+    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by another program; restored it");
     pair.settled("alpha");
     let addresses = pair.alpha.node.run(&["ip", "addr", "show", "eth0"]).unwrap().out;
     assert!(addresses.contains("eth0:0"), "with its label\n{addresses}");

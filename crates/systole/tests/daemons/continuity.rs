@@ -1,5 +1,4 @@
-//! After a pause, a blocked port or a dark switch, the node that served keeps serving.
-//! Not here: the outage of each in virtual time (scenarios/pause-*, standby-replugged-*, only-switch-*).
+//! After a VM pause, a blocked port or a switch outage, the active node stays active.
 
 use crate::pair::{Lifetime, Pair, pair_with};
 use crate::pulse::{paused, pulse};
@@ -15,7 +14,7 @@ status) [ -e /run/started ] && echo running || { echo stopped; exit 3; };;
 esac
 ";
 
-/// Alpha serves, and beta probes its machine. No heartbeat link but the service network.
+/// Starts a pair with one link, and waits until beta's host probe of alpha works.
 fn one_link(deadtime_s: u32) -> Pair {
     let mut pair =
         pair_with(&format!("keepalive 500ms\ndeadtime {deadtime_s}\nbcast eth0\nauto_failback off\nnode alpha beta\n"));
@@ -74,7 +73,7 @@ fn a_node_that_reached_no_neighbour_loses_the_split_brain() {
     pair.wait_until_started(&pair.beta);
     shows(&pair, &pair.beta, 1, "no neighbour answers this node");
     pair.beta.node.silence(false).unwrap();
-    pair.wait_for_log(&pair.beta, "held twice after a split");
+    pair.wait_for_log(&pair.beta, "split brain resolved: ");
     pair.settled("alpha");
     assert_eq!(pair.alpha.apache_main(), apache, "{}", pair.logs());
 }

@@ -1,19 +1,18 @@
-//! Services as Debian and its users bring them, under a real systemd: what runs is known from what runs.
-//! Not here: single answers of systemd (hands, agent/systemd).
+//! Monitoring of typical Debian services under a real systemd.
 
 use crate::unit::throwaway::{Throwaway, soon};
 use crate::unit::{HA_CF, boot_beside, good, property, run, said};
 
-/// Of the machine's own units the test wants none, and Redis a device of its own that it cannot have here.
+/// Drop-ins that remove dependencies on the host's units, and the Redis sandboxing that cannot work here.
 const ALONE: &str = "[Unit]\nDefaultDependencies=no\n";
 const REDIS: &str =
     "[Unit]\nDefaultDependencies=no\n[Service]\nPrivateDevices=no\nProtectSystem=no\nNoExecPaths=\nExecPaths=\n";
 
-/// It hands its work to another daemon and ends well, as `docker run -d` does.
+/// A unit that delegates to another daemon and exits successfully, like `docker run -d`.
 const CONTAINER: &str =
     "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n";
 
-/// As Debian's skeleton has it: systemctl answers in its place, unless it is asked itself.
+/// An init script based on Debian's skeleton, which redirects its actions to systemctl.
 const SHOP: &str = "#!/bin/sh\n### BEGIN INIT INFO\n# Provides: shop\n# Required-Start:\n# Required-Stop:\n\
     # Default-Start:\n# Default-Stop:\n# Short-Description: a shop\n### END INIT INFO\n. /lib/lsb/init-functions\n\
     sleep='--pidfile /run/shop.pid --exec /bin/sleep'\ncase $1 in\n\
@@ -21,7 +20,7 @@ const SHOP: &str = "#!/bin/sh\n### BEGIN INIT INFO\n# Provides: shop\n# Required
     stop) start-stop-daemon --stop --oknodo --remove-pidfile $sleep ;;\n\
     status) status_of_proc -p /run/shop.pid /bin/sleep shop ;;\nesac\n";
 
-/// It starts its daemon in the background, and that ends at once where its settings are wrong.
+/// An init script whose background daemon exits at once if it is misconfigured.
 const CLUB: &str = "#!/bin/sh\necho $1 >>/run/club.calls\ncase $1 in\n\
     start) setsid sh -c '[ -e /etc/club ] && exec sleep infinity' & echo $! >/run/club.pid ;;\n\
     stop) kill $(cat /run/club.pid); rm -f /run/club.pid ;;\n\
@@ -52,16 +51,16 @@ fn what_runs_is_known_from_what_runs() {
     }
     let check = run(&systemd, "systole check");
     let check = String::from_utf8(check.stdout).unwrap();
-    assert!(check.contains("`container` is not watched if"), "{check}");
-    assert!(!check.contains("`postgresql` is not watched"), "{check}");
+    assert!(check.contains("`container` is not monitored if"), "{check}");
+    assert!(!check.contains("`postgresql` is not monitored"), "{check}");
     good(&systemd, "systemctl start systoled");
-    let status = || String::from_utf8(run(&systemd, "systole status").stdout).unwrap();
-    // Alone it begins after initdead.
+    let status = || String::from_utf8(run(&systemd, "systole status --verbose").stdout).unwrap();
+    // Without a peer, the node starts its groups after initdead.
     let begun = || run(&systemd, "systemctl is-active container").status.success();
     assert!(soon(begun) || soon(begun), "{}", said(&systemd));
     let told =
         |words: &str| assert!(soon(|| status().contains(words)), "never told: {words}\n{}{}", status(), said(&systemd));
-    told("container is not watched");
+    told("container is not monitored");
     let serves = |group: &str| {
         let row = |line: &str| line.starts_with(&format!("  {group} ")) && line.contains(" on throwaway ");
         assert!(
@@ -71,13 +70,13 @@ fn what_runs_is_known_from_what_runs() {
             said(&systemd)
         );
     };
-    // A death during the start is a failed start, which has other words.
+    // Wait first: a crash during the start would be reported as a failed start.
     ["postgresql", "shop", "mariadb", "redis-server"].into_iter().for_each(serves);
 
     for (server, why) in [
-        (cluster.as_str(), format!("postgresql: {cluster}.service has ended").as_str()),
-        ("shop", "shop: its status says that it does not run"),
-        // These are systemd's to start again.
+        (cluster.as_str(), format!("postgresql: {cluster}.service exited").as_str()),
+        ("shop", "shop: status reports that it is not running"),
+        // systemd restarts these itself.
         ("mariadb", ""),
         ("redis-server", ""),
     ] {
@@ -87,21 +86,21 @@ fn what_runs_is_known_from_what_runs() {
         assert!(first != again && said(&systemd).contains(why), "{server}\n{}", said(&systemd));
     }
 
-    // Its daemon ends at once, and nobody says so but its script.
+    // Its daemon exits at once, which only the script's status reveals.
     told("club failed here");
     let log = said(&systemd);
-    for words in ["nothing of it lives; it is started again", "Resource group club could not be started here."] {
+    for words in ["has no process left; retrying", "Resource group club could not be started here."] {
         assert!(log.contains(words), "never said: {words}\n{log}");
     }
     good(&systemd, "touch /etc/club");
     good(&systemd, "systole cleanup club");
     ["club", "postgresql"].into_iter().for_each(serves);
 
-    // A node that cannot read the data does not serve them, whatever the umbrella says.
+    // An unreadable data directory is a failure, even though the umbrella unit is active.
     good(&systemd, &format!("chown root /var/lib/postgresql/{version}/main"));
     good(&systemd, &format!("kill -KILL {}", pid(&systemd, &cluster)));
     told("postgresql failed here");
-    assert!(said(&systemd).contains("start of postgresql.service started nothing that runs"), "{}", said(&systemd));
+    assert!(said(&systemd).contains("start of postgresql.service left nothing running"), "{}", said(&systemd));
 }
 
 /// The main process of a service, once it runs.
@@ -109,7 +108,7 @@ fn pid(systemd: &Throwaway, server: &str) -> String {
     pid_but(systemd, server, "")
 }
 
-/// The same when it is another one.
+/// Waits for a main process other than `before`.
 fn pid_but(systemd: &Throwaway, server: &str, before: &str) -> String {
     let now = || match server {
         "shop" => std::fs::read_to_string(systemd.path("/run/shop.pid")).unwrap_or_default().trim().to_owned(),

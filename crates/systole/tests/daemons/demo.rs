@@ -1,12 +1,11 @@
-//! `systole demo` as a user runs it: to its end, and interrupted.
-//! Not here: the outages that it measures, which `make bench` bounds.
+//! Runs `systole demo` to completion, and interrupts it. See `make bench` for limits on the outages.
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// The one check without an outage that a slow answer fails: the demo's client gives a request up after 250 ms. Its step still
-/// breaks unless 200 requests in a row succeed in the end.
+/// This check may fail on a busy machine, because the demo's client times out after 250 ms. Its step still aborts
+/// unless 200 consecutive requests eventually succeed.
 const NO_SLOW_ANSWER: &str = "200 requests in a row";
 
 fn command(tmp: &Path) -> Command {
@@ -27,7 +26,7 @@ fn demo(tmp: &Path, line: &str) -> Child {
     child
 }
 
-/// Processes that have a file or a root below `tmp`, or name it: whatever runs for this demo.
+/// Returns the processes of this demo: those that refer to `tmp` in their arguments, mounts or standard output.
 fn left(tmp: &Path) -> Vec<String> {
     let tmp = tmp.to_str().unwrap();
     let mut found = Vec::new();
@@ -42,7 +41,7 @@ fn left(tmp: &Path) -> Vec<String> {
     found
 }
 
-/// The rows of the table at the end: step, what, outage, two holders, bound, verdict.
+/// Parses the final table: step, description, outage, split-brain time, limit and verdict.
 fn table(out: &str) -> Vec<[&str; 6]> {
     let rows = out.lines().skip_while(|line| !line.starts_with("----  ")).skip(1).take_while(|line| !line.is_empty());
     let cells = rows.map(|row| row.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).collect::<Vec<_>>());

@@ -1,12 +1,11 @@
-//! Networks that mislead the detection of a failure, and the time that `check` and `status` promise for it.
-//! Not here: the host probe on an ordinary network (pulse.rs).
+//! Failure detection on networks that mislead it, and the detection time that `check` and `status` report.
 
 use crate::pair::{ADDRESS, CLIENT, Member, Pair, pair_with};
 use crate::pulse::{pulse, taken_over};
 use crate::witness::{output, says, shows};
 use std::time::Instant;
 
-/// Only fast failure detection can end a test with these times.
+/// With these timeouts, a test can only pass through fast failure detection.
 const PATIENT: &str = "keepalive 2\ndeadtime 200\n";
 
 fn pair_on_one_link(lines: &str) -> Pair {
@@ -27,7 +26,7 @@ fn suppress_arp(pair: &Pair) {
     );
 }
 
-/// Alpha dies, and its port keeps its carrier, as that of a guest does.
+/// Kills alpha while its port keeps its carrier, as with a virtual machine.
 fn die_with_carrier(pair: &mut Pair) -> Instant {
     let from = Instant::now();
     pair.alpha.kill_daemon();
@@ -70,7 +69,7 @@ fn after_arp_suppression_has_ended_a_filtered_peer_is_respected_and_named() {
     on_switch(&pair, &format!("bridge link set dev {} neigh_suppress off", pair.alpha.node.port().unwrap()));
     pair.wait("the host probe", |pair| Ok(pulse(pair)["answers"] == "icmp"));
     pair.beta.sh(filter);
-    shows(&pair, &pair.beta, 1, "no heartbeat of alpha arrives, but it answers for");
+    shows(&pair, &pair.beta, 1, "alpha sends no heartbeats but still answers for");
 }
 
 fn dropped_icmp(member: &Member) -> String {

@@ -1,6 +1,5 @@
-//! `systole diff` with real daemons on two machines of the lab: what differs is shown on either node, also while the files
-//! differ; a node that does not answer is named; and no beat is late for it.
-//! Not here: losses and limits (hands, comparing).
+//! `systole diff` with real daemons: it shows differences on both nodes, reports an unreachable peer, and delays no
+//! heartbeat.
 use crate::hostile::calm::Calm;
 use crate::pair::{HARESOURCES, Member, Pair, pair, write};
 use std::fmt::Write as _;
@@ -30,14 +29,14 @@ fn lines_that_differ_are_shown_on_both_nodes() {
     let (code, text) = diff(&pair.beta);
     assert!(code == Some(1) && text.contains("- ha.cf: deadtime 3\n"), "{code:?} {text}");
     let page = pair.alpha.systole(&["status"]).out;
-    assert!(page.contains("the configuration of node beta differs from ours: systole diff shows where"), "{page}");
+    assert!(page.contains("the configuration of node beta differs from ours (see systole diff)"), "{page}");
     assert!(!text.contains("a-secret-of-the-test"));
     let none = pair.beta.systole(&["diff", "--json"]);
     let value: serde_json::Value = serde_json::from_str(&none.out).unwrap();
     assert_eq!(value["nodes"][0]["only_there"], serde_json::json!(["ha.cf: deadtime 2"]));
 }
 
-/// Compares files five times that take many frames each.
+/// Runs five comparisons of a configuration that spans many frames.
 fn compare_long_files() -> (Pair, Calm) {
     let mut haresources = HARESOURCES.to_owned();
     for group in 0..4 {
@@ -55,7 +54,7 @@ fn compare_long_files() -> (Pair, Calm) {
     let calm = Calm::from_now(&pair);
     for _ in 0..5 {
         let (code, text) = diff(&pair.alpha);
-        assert!(code == Some(0) && text == "beta: the same as on alpha\n", "{code:?} {text}");
+        assert!(code == Some(0) && text == "beta: same configuration as alpha\n", "{code:?} {text}");
     }
     calm.holds(&pair, "alpha", "comparisons");
     (pair, calm)
@@ -76,7 +75,7 @@ fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
     pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     let (code, text) = diff(&pair.alpha);
     assert!(
-        code == Some(2) && text.contains("beta: not known: beta does not answer on any network"),
+        code == Some(2) && text.contains("beta: cannot compare: beta does not answer on any network"),
         "{code:?} {text}"
     );
 }

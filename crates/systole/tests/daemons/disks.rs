@@ -1,5 +1,5 @@
-//! `Filesystem` on a machine without Heartbeat, and the DRBD script against tools that imitate states which are hard to provoke.
-//! Not here: real DRBD (`make test-drbd`).
+//! Tests `Filesystem` without Heartbeat installed, and the DRBD script against mock tools. See `make test-drbd` for
+//! real DRBD.
 
 use crate::pair::{Member, patient_pair, write};
 use systole_lab::Finished;

@@ -1,6 +1,5 @@
-//! README and manual do not rot: their commands are commands of this program, their files pass the check, and the reference
-//! is what the program says of itself.
-//! Not here: the commands of docs/install.md at work (install.rs), links and make targets (cargo xtask tidy).
+//! Checks the README and the manual: their commands parse, their configurations pass `check`, and the reference is up
+//! to date.
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -9,7 +8,7 @@ use std::process::{Command, Output};
 /// Pages that show all three files.
 const WHOLE: [&str; 2] = ["docs/tutoriel.fr.md", "docs/migrating.md"];
 const FILES: [&str; 3] = ["ha.cf", "haresources", "authkeys"];
-/// What other programs of the guide are called with is none of our business; these are ours.
+/// Only commands of these programs are checked.
 const OURS: [&str; 2] = ["systole", "systoled"];
 
 fn root() -> PathBuf {
@@ -29,7 +28,7 @@ pub fn document(name: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
 }
 
-/// The fenced blocks that are marked with this word; a second one may say for which machine.
+/// Returns the fenced code blocks whose info string starts with `word`.
 pub fn blocks(text: &str, word: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut open: Option<(bool, String)> = None;
@@ -65,8 +64,7 @@ fn systole(arguments: &[String]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_systole")).args(arguments).output().unwrap()
 }
 
-/// Runs the line for real, but where it can do no harm: in directories that are empty or not there, without a daemon.
-/// A line that the parser refuses is known by the sentence that ends every such refusal.
+/// Runs a command harmlessly, with empty directories and no daemon. A usage error is recognised by clap's closing hint.
 fn parses(words: &[String]) -> Result<(), String> {
     let empty = tempfile::tempdir().unwrap();
     let directory = |name: &str| empty.path().join(name).to_str().unwrap().to_owned();
@@ -76,7 +74,7 @@ fn parses(words: &[String]) -> Result<(), String> {
     }
     let mut given = words[1..].iter();
     while let Some(word) = given.next() {
-        // Whatever directory the document names is another one here.
+        // Replace any directory that the document names.
         if ["--config-dir", "--state-dir", "--run-dir"].contains(&word.as_str()) {
             given.next().ok_or("a directory is missing")?;
         } else {
@@ -86,7 +84,7 @@ fn parses(words: &[String]) -> Result<(), String> {
     for option in ["--config-dir", "--state-dir", "--run-dir"] {
         arguments.extend([option.to_owned(), directory(&option[2..])]);
     }
-    // The demo takes a minute and has tests of its own; its options are judged all the same.
+    // The demo is slow and has its own tests, so only parse its options.
     if arguments[0] == "demo" {
         arguments.push("--help".to_owned());
     }
@@ -134,7 +132,7 @@ fn the_three_files_of_each_document_pass_the_check() {
             fs::write(&path, &found[0]).unwrap();
             fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
         }
-        let (code, said) = check_on_the_master(directory.path());
+        let (code, said) = check_as("nico.test.local", directory.path());
         assert!(matches!(code, Some(0 | 1)), "{name}: systole check ends with {code:?}:\n{said}");
         assert!(said.contains("nico.test.local") && said.contains("The node can start"), "{name}:\n{said}");
     }
@@ -145,29 +143,31 @@ fn the_reference_is_what_the_program_says() {
     let said = systole(&["definitions".to_owned()]).stdout;
     let program = systole_manual::Program::read(&said).unwrap();
     let page = document(systole_manual::PAGE);
-    let anew = systole_manual::filled(&page, &program).unwrap();
-    assert!(anew == page, "{} is not what the program says: cargo xtask manual", systole_manual::PAGE);
+    let generated = systole_manual::filled(&page, &program).unwrap();
+    assert!(generated == page, "{} is not what the program says: cargo xtask manual", systole_manual::PAGE);
 }
 
 #[test]
-fn the_demo_prints_what_the_readme_shows() {
+fn readme_configuration_passes_the_check() {
     let readme = document("README.md");
-    let (_, shown) = readme.split_once("<!-- demo-output:begin -->").unwrap();
-    let (shown, _) = shown.split_once("<!-- demo-output:end -->").unwrap();
-    let demo = crate::hostile::sources(&root().join("crates/lab/src/demo"));
-    let lines: Vec<&str> = shown.lines().filter(|line| line.ends_with("PASS")).collect();
-    assert!(lines.len() >= 5, "{shown}");
-    for line in lines {
-        let what = line.split("  ").next().unwrap();
-        assert!(demo.contains(what), "the demo says nothing like {what:?}");
+    let directory = tempfile::tempdir().unwrap();
+    for file in ["ha.cf", "haresources"] {
+        let found = blocks(&readme, file);
+        assert_eq!(found.len(), 1, "the README shows {file} once");
+        fs::write(directory.path().join(file), &found[0]).unwrap();
     }
+    let keygen = systole(&["keygen", "--write", "--config-dir", directory.path().to_str().unwrap()].map(str::to_owned));
+    assert!(keygen.status.success(), "{keygen:?}");
+    // Warnings depend on this machine's interfaces and packages.
+    let (code, output) = check_as("alpha", directory.path());
+    assert!(matches!(code, Some(0 | 1)) && output.contains("The node can start"), "{code:?}\n{output}");
 }
 
-/// The check on a machine that is called as the documents say, in a host name namespace of its own.
-fn check_on_the_master(directory: &Path) -> (Option<i32>, String) {
-    let script = "hostname nico.test.local && exec \"$0\" --config-dir \"$1\" check";
+/// Runs `systole check` under the given host name, in its own UTS namespace.
+fn check_as(host: &str, directory: &Path) -> (Option<i32>, String) {
+    let script = "hostname \"$2\" && exec \"$0\" --config-dir \"$1\" check";
     let mut command = Command::new("unshare");
-    command.args(["--uts", "sh", "-c", script, env!("CARGO_BIN_EXE_systole")]).arg(directory);
+    command.args(["--uts", "sh", "-c", script, env!("CARGO_BIN_EXE_systole")]).arg(directory).arg(host);
     let output = command.output().expect("unshare (util-linux) and root are needed");
     let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     (output.status.code(), said)

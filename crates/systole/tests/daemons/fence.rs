@@ -1,5 +1,4 @@
-//! Fencing with real daemons, and plugs on the network that really cut the power of the lab's machines.
-//! Not here: the kinds of device (hands/fence), the rules in virtual time (scenarios).
+//! Fencing with real daemons, and a mock power strip that really powers the lab machines off.
 
 pub mod agents;
 mod lines;
@@ -17,13 +16,13 @@ const PORT: u16 = 8080;
 const BOOT: Duration = Duration::from_secs(4);
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// A pair on a power strip. The strip answers only while the test waits, because it switches the machines of the test.
+/// A pair on a power strip. The strip responds only inside `wait`, because it needs mutable access to the machines.
 struct Rack {
     pair: Pair,
     strip: TcpListener,
-    /// It answers nothing but 503.
+    /// If true, the strip answers every request with 503.
     dark: bool,
-    /// Each switching: `alpha/off`.
+    /// The switching operations so far, such as `alpha/off`.
     switched: Vec<String>,
     /// The plug that is labelled beta feeds another machine. The value says whether that one is on.
     wrong_plug: Option<bool>,
@@ -112,7 +111,9 @@ impl Rack {
             assert!(name == "beta" || other.apache().is_empty(), "taken before the shot\n{}", self.pair.logs());
         }
         self.switched.extend((verb != "is").then(|| path.to_owned()));
-        if let Some(on) = self.wrong_plug.as_mut().filter(|_| name == "beta") {
+        if let Some(on) = &mut self.wrong_plug
+            && name == "beta"
+        {
             *on = verb == "on" || (*on && verb != "off");
             return if *on { "200 OK\r\n\r\nON" } else { "200 OK\r\n\r\nOFF" };
         }
@@ -134,7 +135,7 @@ impl Rack {
         self.wait(who, |rack| rack.pair.serves(who, from) && rack.pair.holders.now().unwrap() == [who]);
     }
 
-    /// Runs `systole` on alpha while the strip answers. Gives its exit status and what it printed.
+    /// Runs `systole` on alpha while serving the strip. Returns the exit status and the output.
     fn systole(&mut self, words: &str) -> (Option<i32>, String) {
         let line = format!("systole {words} >/var/said 2>&1");
         let mut command = self.pair.alpha.node.spawn("command", &["sh", "-c", &line]).unwrap();
@@ -157,18 +158,20 @@ fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
     assert_eq!(rack.switched[0], "alpha/off", "{}", rack.pair.logs());
     rack.wait("the power of alpha", |rack| rack.pair.alpha.node.is_on());
 
-    // It boots, and reaches the strip, but nothing of beta.
+    // Alpha boots and can reach the strip, but not beta.
     split(&rack.pair);
     rack.pair.alpha.start();
     rack.wait("alpha to give beta up", |rack| rack.pair.alpha.sees("beta") == "dead");
-    // That it keeps to this is checked in virtual time: scenarios/fence-nobody-shoots-back.
-    rack.wait("its refusal to fence", |rack| rack.pair.alpha.why().contains("since its own start shoots nobody"));
+    // See scenarios/fence-nobody-shoots-back for longer periods.
+    rack.wait("its refusal to fence", |rack| {
+        rack.pair.alpha.why().contains("does not fence a peer that it has had no contact with")
+    });
     assert_eq!(rack.switched, ["alpha/off", "alpha/on"], "{}", rack.pair.logs());
     assert_eq!(rack.pair.holders.now().unwrap(), ["beta"], "{}", rack.pair.logs());
     rack.pair.never_two(from);
 }
 
-/// The switch passes nothing between the two nodes, and everything else.
+/// Blocks traffic between the two nodes, and nothing else.
 fn split(pair: &Pair) {
     for member in pair.both() {
         let words = ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", "on"];
@@ -222,14 +225,17 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
     rack.wait("the finding", |rack| fence(&rack.pair.alpha)["fails"].is_string());
     rack.serves("alpha");
     let (code, page) = rack.systole("status");
-    assert!(code == Some(1) && page.contains("the fence of beta (http://192.168.1.100:8080) does not work"), "{page}");
+    assert!(
+        code == Some(1) && page.contains("the fence device of beta (http://192.168.1.100:8080) does not work"),
+        "{page}"
+    );
     let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(1) && said.contains("answers 401"), "{said}");
+    assert!(code == Some(1) && said.contains("returned HTTP 401"), "{said}");
 
     rack.pair.write("token", "hunter2\n", 0o600);
     for (words, expected, text) in [
         ("alpha --yes", 1, "is this machine"),
-        ("beta", 1, "nobody is there who could agree"),
+        ("beta", 1, "cannot ask for confirmation"),
         ("BETA --ask-only", 0, "beta is on"),
     ] {
         let (code, said) = rack.systole(&format!("fence test {words}"));
@@ -239,7 +245,7 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
     let (_, checked) = rack.systole("check");
     assert!(checked.contains("they raise the level for shared disks only"), "{checked}");
     let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(0) && said.contains("has fallen silent"), "{said}");
+    assert!(code == Some(0) && said.contains("its heartbeats have stopped"), "{said}");
     // The daemon of alpha may have switched it off too, because it fell silent.
     assert!(rack.switched[0] == "beta/off" && rack.switched.contains(&"beta/on".to_owned()), "{:?}", rack.switched);
 
@@ -256,7 +262,7 @@ fn a_fence_that_has_failed_its_test_is_not_believed_even_after_a_restart() {
     let mut rack = Rack::up();
     rack.wrong_plug = Some(true);
     let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(1) && said.contains("Was it another machine?"), "{said}");
+    assert!(code == Some(1) && said.contains("it may have switched off another machine"), "{said}");
     rack.pair.alpha.stop();
     rack.pair.alpha.start();
     rack.serves("beta");

@@ -1,4 +1,4 @@
-//! What the commands show to somebody who has not read the manual.
+//! Checks output that a new user sees before reading the manual.
 
 use crate::pair::{HARESOURCES, pair_over, patient_pair};
 
@@ -15,9 +15,10 @@ fn an_unknown_command_suggests_no_hidden_one() {
 fn status_lists_the_services_and_leaves_key_and_statistics_to_verbose() {
     let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
+    pair.wait_until_healthy(&pair.beta);
     let (short, verbose) = (pair.beta.systole(&["status"]).out, pair.beta.systole(&["status", "--verbose"]).out);
-    assert!(short.contains("    services: apache2\n"), "{short}");
-    for detail in ["frames are", "worst gap", "near misses"] {
+    assert!(short.contains("; services: apache2\n") && short.lines().count() <= 10, "{short}");
+    for detail in ["heartbeats are signed", "worst gap", "near timeouts", "Links of this node"] {
         assert!(!short.contains(detail) && verbose.contains(detail), "{detail}\n{short}\n{verbose}");
     }
 }
@@ -27,9 +28,9 @@ fn rehearse_explains_its_faults() {
     let pair = pair_over("bcast eth0\n", "on", HARESOURCES);
     for (fault, expected) in [
         ("deaf alpha", "deaf alpha: a firewall drops the heartbeats"),
-        ("kill-hands", "kill-hands alpha: hands of alpha is killed"),
-        ("start-fails alpha", "it matters at the next start or stop there"),
-        ("hangs alpha", "it matters at the next start or stop there"),
+        ("kill-hands", "kill-hands alpha: the hands process (which starts and stops services) on alpha is killed"),
+        ("start-fails alpha", "no effect until the next start or stop on that node"),
+        ("hangs alpha", "no effect until the next start or stop on that node"),
     ] {
         let page = pair.alpha.systole(&["rehearse", "--fault", fault]).out;
         assert!(page.contains(expected), "{page}");

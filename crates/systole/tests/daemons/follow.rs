@@ -1,17 +1,16 @@
-//! An address that follows the leader of a real Patroni, with PostgreSQL and etcd, and a client that writes through it.
-//! Not here: which node leads, which is Patroni's affair; nodes without a leader in virtual time (core, sim).
+//! A service address follows the leader of a real Patroni cluster while a client writes through it.
 use crate::pair::{Member, Pair, pair_over, write};
 use crate::terminal::says;
 use std::time::Instant;
 use systole_lab::{Machine, Node, Process, require_program};
 
 const HARESOURCES: &str = "alpha 192.168.1.236/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n";
-/// As short as Patroni can be made: a dead leader is replaced after five seconds.
+/// Patroni's shortest timeouts: a dead leader is replaced after five seconds.
 const DYNAMIC: &str = "{ttl: 5, loop_wait: 1, retry_timeout: 2, postgresql: {parameters: \
     {shared_buffers: 16MB, fsync: 'off', min_wal_size: 8MB, max_wal_size: 16MB}}}";
 const AS_POSTGRES: &str = "exec setpriv --reuid=postgres --regid=postgres --clear-groups";
 
-/// The third machine: etcd runs on it, and the client.
+/// The third machine, which runs etcd and the client.
 struct Third {
     node: Node,
     _etcd: Process,
@@ -34,7 +33,7 @@ impl Third {
         self.node.run(&["psql", host, "-tAc", sql]).unwrap().out
     }
 
-    /// Writes a row after the other through the address, each by a connection of its own.
+    /// Starts inserting rows through the service address, each on a new connection.
     fn writes(&mut self) {
         assert_eq!(self.psql("create table orders (n serial, at timestamptz default now())"), "CREATE TABLE\n");
         let line = "while :; do psql 'host=192.168.1.236 user=postgres connect_timeout=1' -qc 'insert into orders default values'; \
@@ -47,7 +46,7 @@ impl Third {
         self.psql("select count(*) from orders").trim().parse().ok()
     }
 
-    /// The client goes on; how long was it kept waiting?
+    /// Waits until the client writes again, and prints its longest wait.
     fn goes_on(&self, pair: &Pair, after: &str) {
         let before = pair.until("the rows so far", |_| Ok(self.rows())).unwrap();
         pair.wait("more orders", |_| Ok(self.rows().is_some_and(|rows| rows > before + 2)));
@@ -56,7 +55,7 @@ impl Third {
     }
 }
 
-/// Debian's files have its page at the address of the machine alone.
+/// Starts Patroni. As in Debian's configuration, its REST API listens only on the node's own address.
 fn patroni(member: &Member, number: u8) -> Process {
     let (name, ip) = (member.node.name(), format!("192.168.1.{number}"));
     let version = crate::postgresql::version();
@@ -95,7 +94,7 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     let on_beta = patroni(&pair.beta, 2);
     pair.wait("the address where the first leader is, whatever its home", |pair| Ok(pair.holders.now()? == ["beta"]));
     third.writes();
-    // It is killed, and says no for a moment when it is back.
+    // A restarted Patroni briefly denies being the leader, which must not move the group.
     drop(on_beta);
     let _on_beta = patroni(&pair.beta, 2);
     pair.wait("beta to lead again", |pair| Ok(says_yes(&pair.beta, 2, "primary")));
@@ -120,6 +119,7 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     pair.wait("the address on beta", |pair| Ok(pair.holders.now()? == ["beta"]));
     third.goes_on(&pair, "power cut of the leader");
     pair.never_two(from);
-    let waited = "waits until this node leads: http://127.0.0.1:8008/primary answers 503 Service Unavailable";
+    let waited =
+        "waiting for this node to become the leader: http://127.0.0.1:8008/primary answers 503 Service Unavailable";
     assert!(pair.beta.said().contains(waited), "{}", pair.logs());
 }

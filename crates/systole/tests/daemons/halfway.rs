@@ -1,10 +1,9 @@
-//! Commands that somebody interrupts when the daemon has heard them: what was begun comes to its end, and one node serves.
-//! Not here: a drill, which has steps of its own (night).
+//! Kills commands after the daemon has received them. The operation must still finish, leaving one active node.
 use crate::pair::{HARESOURCES, Pair, TIMEOUT, patient_pair};
 use rustix::process::Signal;
 use std::time::Instant;
 
-/// Each with the node that serves after it.
+/// Each command, and the node that is active afterwards.
 const COMMANDS: [(&str, &str); 9] = [
     ("standby", "beta"),
     ("takeover", "alpha"),
@@ -22,16 +21,16 @@ fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
     let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let asked = |pair: &Pair| pair.alpha.said().matches("Asked by").count();
+    let asked = |pair: &Pair| pair.alpha.said().matches("Request from").count();
     for (command, active) in COMMANDS {
         let before = asked(&pair);
         let words: Vec<&str> = ["systole"].into_iter().chain(command.split(' ')).collect();
-        // One that is over before anybody looks was not halfway, and is as good.
+        // The command may finish before it is killed, which is fine.
         let begun = pair.alpha.node.spawn("halfway", &words);
         pair.wait(&format!("the daemon to hear {command}"), |pair| Ok(asked(pair) > before));
         begun.into_iter().for_each(|begun| drop(begun.signal(Signal::KILL)));
         if matches!(command, "reload" | "restart") {
-            // Where no unit does it, the operator starts the next daemon.
+            // There is no service manager here to start the next daemon.
             let ended = pair.alpha.daemon().wait(TIMEOUT).unwrap();
             assert!(ended.is_some(), "{command}\n{}", pair.logs());
             pair.alpha.start();

@@ -1,4 +1,4 @@
-//! Names of machines: those that no name server resolves, and one that two machines have.
+//! Host names that DNS cannot resolve, and a node name that two machines use.
 
 use crate::pair::{HARESOURCES, Pair, pair_over};
 use crate::witness::{THIRD, TIMES, three};
@@ -18,9 +18,9 @@ const PEERS: [&str; 2] = ["192.168.1.2", "192.168.1.1"];
 fn ucast_uses_the_last_address_of_a_name_that_no_longer_resolves() {
     let mut pair = pair_by_name();
     for (member, peer) in pair.both().into_iter().zip(PEERS) {
-        assert!(member.systole(&["check"]).out.contains("depend on a name server"));
+        assert!(member.systole(&["check"]).out.contains("depend on DNS"));
         member.sh(&format!("echo {peer} peer.test >>/etc/hosts"));
-        assert!(!member.systole(&["check"]).out.contains("depend on a name server"));
+        assert!(!member.systole(&["check"]).out.contains("depend on DNS"));
     }
     pair.up();
     pair.wait("the addresses to be persisted", |pair| {
@@ -49,7 +49,7 @@ fn nodes_without_an_open_link_blame_neither_the_carrier_nor_another_machine() {
     let mut pair = pair_by_name();
     pair.both_mut().into_iter().for_each(|member| member.start());
     for member in pair.both() {
-        pair.wait_for_reason(member, "no link of this node has worked");
+        pair.wait_for_reason(member, "none of its links has been up");
     }
     for member in pair.both() {
         let status = member.systole(&["status"]);

@@ -1,6 +1,5 @@
-//! What must not be inherited from Heartbeat: whatever a stranger on the network or on the serial line sends, the
-//! service stays. hostile/README.md says for each known fault (F1 to F21) which test guards it.
-//! Not here: rules of single frames (crates/wire), of numbering (crates/core), of the files (crates/config).
+//! Checks that Heartbeat's known vulnerabilities are absent: no traffic from an attacker on the network or the serial
+//! link disturbs the service. hostile/README.md maps each fault (F1 to F21) to its tests.
 pub mod calm;
 pub mod frames;
 
@@ -9,7 +8,7 @@ mod forged;
 mod malformed;
 pub mod replayed;
 
-/// Each fault has its row in hostile/README.md, and each test named there is one.
+/// Every fault has a row in hostile/README.md, and every test named there exists.
 #[test]
 fn every_known_fault_has_a_test() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -29,7 +28,7 @@ fn every_known_fault_has_a_test() {
     }
 }
 
-pub fn sources(directory: &std::path::Path) -> String {
+fn sources(directory: &std::path::Path) -> String {
     let mut all = String::new();
     for entry in std::fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();

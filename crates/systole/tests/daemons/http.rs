@@ -1,5 +1,4 @@
-//! A small HTTP server in the lab, for plugs, web hooks and faulty proxies. It keeps the requests.
-//! Not here: the pages of the nodes, which Apache serves.
+//! A small HTTP server that records requests, used for mock power strips, webhooks and faulty proxies.
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -29,7 +28,7 @@ pub fn response(status: u16, body: &str) -> String {
 }
 
 impl Server {
-    /// Listens in the network of that process. Where `answer` gives nothing, the client waits until it gives up.
+    /// Listens in the network namespace of a process. If `answer` returns `None`, the request hangs.
     pub fn start(
         network_of: u32,
         port: u16,
@@ -72,7 +71,7 @@ impl Drop for Server {
 
 impl Request {
     fn read(stream: &TcpStream) -> Option<Request> {
-        // The machine of the client may be gone without a word.
+        // The client's machine may vanish without closing the connection.
         stream.set_read_timeout(Some(2 * crate::pair::TIMEOUT)).ok()?;
         let (mut stream, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
         while stream.read_line(&mut head).ok()? > 2 {}
@@ -83,7 +82,7 @@ impl Request {
         Some(Request { at: Instant::now(), method, path, head: head.trim_end().to_owned(), body })
     }
 
-    /// Passes it on to another port of the same machine, and gives the response.
+    /// Forwards the request to another local port and returns the response.
     pub fn forward(&self, port: u16) -> Option<String> {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
         stream.write_all(format!("{}\r\nConnection: close\r\n\r\n{}", self.head, self.body).as_bytes()).ok()?;

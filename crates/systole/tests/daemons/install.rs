@@ -1,5 +1,5 @@
-//! docs/install.md, monitoring.md and operate.md, typed word by word on two new machines, each with a systemd of its own.
-//! Not here: the package as it is published (packaging/test-install.sh); this one has the program under test in it.
+//! Runs the commands of docs/install.md, monitoring.md and operate.md on two fresh machines with systemd. See
+//! packaging/test-install.sh for tests of the published package.
 mod data;
 mod pages;
 
@@ -9,18 +9,18 @@ use std::process::{Command, Output};
 use systole_lab::{Client, Lab, Stop};
 
 const NAMES: [&str; 2] = ["alpha", "beta"];
-/// The third computer of the page.
+/// The manual's tag for commands that run on a client.
 const ELSEWHERE: &str = "elsewhere";
-/// Its file name stands in the page.
+/// The package's file name in the manual.
 const PACKAGE: &str = "systole.deb";
-/// The one line that reaches from one machine to the other. These two have no ssh.
+/// The manual's only remote command. It is emulated, because these machines have no SSH.
 const COPY: &str = "scp -pr /etc/ha.d root@beta:/etc";
 
-/// Of this machine's own units nothing is wanted.
+/// A drop-in that removes dependencies on the host's units.
 const ALONE: &str = "[Unit]\nDefaultDependencies=no\n";
 const APACHE: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nPrivateTmp=no\n";
 
-/// A fenced block: for which machines, and what stands in it. Those without a machine belong to neither.
+/// A fenced code block and the machines that it is tagged for. Untagged blocks are not run.
 struct Block {
     kind: String,
     on: Vec<usize>,
@@ -78,10 +78,10 @@ fn package(directory: &Path, version: &str) -> PathBuf {
     package
 }
 
-/// Units of this machine's systemd that the room leaves out where a test does not bring them: here the journal is read.
+/// The journal's units, which test machines lack by default. The manual's commands read the journal.
 const JOURNAL: [&str; 3] = ["systemd-journald.service", "systemd-journald.socket", "systemd-journald-dev-log.socket"];
 
-/// A machine as Debian leaves it: nothing of a cluster on it, apt that asks nobody, the package where root is, and a mounted NAS.
+/// Boots a fresh Debian machine with a non-interactive apt, the package in /srv, and a mounted NAS.
 fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     let files = [
         ("/etc/systemd/system/network-online.target", ALONE),
@@ -97,7 +97,7 @@ fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     let files: Vec<_> = files.into_iter().chain(journal.iter().map(|(path, text)| (&**path, text.as_str()))).collect();
     let booted = Throwaway::boot(&files, &[(&format!("/srv/{PACKAGE}"), package), ("/mnt/nas", nas)]);
     let name = NAMES[number];
-    // Without that file apt makes no index of all manual pages, which takes longer than everything else here.
+    // Removing that file skips the slow indexing of man pages.
     let new = format!(
         "rm -f /var/lib/man-db/auto-update; hostname {name}; echo {name} >/etc/hostname
          printf '127.0.0.1 localhost\n127.0.1.1 {name}\n' >/etc/hosts; dpkg --purge heartbeat
@@ -108,7 +108,7 @@ fn machine(number: usize, package: &Path, nas: &Path) -> Throwaway {
     booted
 }
 
-/// Each on a port of the switch, with an address.
+/// Connects both machines to the switch and assigns their addresses.
 fn plug(lab: &Lab, machines: &[Throwaway; 2]) {
     for (number, machine) in machines.iter().enumerate() {
         let pid = machine.path("").components().nth(2).unwrap().as_os_str().to_str().unwrap().to_owned();
@@ -124,12 +124,12 @@ fn plug(lab: &Lab, machines: &[Throwaway; 2]) {
     }
 }
 
-/// Three times the usual patience: two machines boot and start everything they have, beside other tests.
+/// Waits three times the usual timeout, because two machines boot while other tests run.
 fn comes(mut condition: impl FnMut() -> bool) -> bool {
     (0..3).any(|_| soon(&mut condition))
 }
 
-/// As root types it, from where the package lies.
+/// Runs commands as root in the package's directory.
 fn typed(machine: &Throwaway, text: &str) -> Output {
     machine.run(&["bash", "-ec", &format!("cd /srv\n{text}")])
 }
@@ -143,7 +143,7 @@ fn log(machines: &[Throwaway; 2]) -> String {
     machines.iter().zip(NAMES).map(|(machine, name)| format!("--- {name}\n{}", said(machine))).collect()
 }
 
-/// Two machines on a switch, each with the package where root is.
+/// Two machines and a client on one switch.
 struct Room {
     machines: [Throwaway; 2],
     directory: tempfile::TempDir,
@@ -165,7 +165,7 @@ impl Room {
         Room { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), _lab: lab }
     }
 
-    /// Types what a page says, and looks for what it shows.
+    /// Runs the commands of a manual page and checks their output.
     fn follow(&self, page: &str) {
         let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
         self.type_blocks(&blocks(&std::fs::read_to_string(page).unwrap()));
@@ -174,7 +174,7 @@ impl Room {
     fn type_blocks(&self, blocks: &[Block]) {
         assert!(blocks.iter().any(|block| !block.on.is_empty()), "the page has no block for a node");
         for (block, next) in blocks.iter().zip(blocks.iter().skip(1).map(Some).chain([None])) {
-            // What the page shows below a command is what the command says in the end, apart from its numbers.
+            // A text block after a command is its expected output. Lines with digits are not compared.
             let shown = next.filter(|next| next.kind == "text").map(|next| next.text.as_str());
             if block.elsewhere {
                 let pid = self.elsewhere.pid().to_string();
@@ -199,7 +199,7 @@ impl Room {
         self.until(NAMES[number], text, shown, || typed(&self.machines[number], text));
     }
 
-    /// Only a question is asked again: one that shows something.
+    /// Runs a command. It is retried only if it has expected output, since such commands are read-only.
     fn until(&self, who: &str, text: &str, shown: Option<&str>, mut typed: impl FnMut() -> Output) {
         let fixed = shown.into_iter().flat_map(str::lines).filter(|line| !line.contains(|c: char| c.is_ascii_digit()));
         let fixed: Vec<&str> = fixed.collect();

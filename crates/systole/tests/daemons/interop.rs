@@ -1,5 +1,5 @@
-//! The Heartbeat of Debian and ours in one cluster: every scenario with two originals, mixed both ways, and with two of
-//! ours. `cargo test` runs the mixed ones of a few; `make interop` runs all.
+//! Interoperability with Debian's Heartbeat. Each scenario runs with two Heartbeats, mixed both ways, and with two
+//! Systole nodes. `cargo test` runs a few mixed cases; `make interop` runs all.
 mod capture;
 mod failures;
 mod files;
@@ -12,7 +12,8 @@ mod pair;
 mod replacement;
 mod soak;
 
-/// Four tests of one scenario. The first word says which of them `cargo test` runs: `short` the mixed ones, `long` none.
+/// Defines the four tests of a scenario. `cargo test` runs the mixed cases of `short` scenarios, and none of `long`
+/// ones.
 macro_rules! scenarios {
     ($(short $module:ident :: $name:ident;)*) => {
         $(mod $name {

@@ -1,6 +1,5 @@
-//! Compatibility of the JSON outputs: each scenario collects outputs of the program, and compares their keys and types with
-//! those that the released versions printed. docs/develop/formats.md says how to record them.
-//! Not here: the values in those outputs.
+//! Compatibility of the JSON outputs: each scenario compares their keys and types with those of the released versions.
+//! See docs/develop/formats.md for how to record them.
 
 mod cluster;
 mod daemon;
@@ -18,7 +17,7 @@ use store::Store;
 /// Names a program that the scenarios run instead of this build, to record the shapes that its version lacks.
 const RECORD: &str = "SYSTOLE_RECORD_JSON";
 const THIS_BUILD: &str = env!("CARGO_BIN_EXE_systole");
-/// Each has one test. The list shows whether a test still reads every recorded file.
+/// One name for each test, to check that every recorded file is still in use.
 const SCENARIOS: [&str; 10] =
     ["check", "decode", "plan", "rehearse", "pair", "services", "network", "partition", "replica", "fence"];
 

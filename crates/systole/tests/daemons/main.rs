@@ -1,5 +1,5 @@
-//! Everything that needs real daemons on machines of the lab, as one program: it is linked once, and its tests wait side by
-//! side. Each module is a chapter; `pair.rs` makes the machines for most of them.
+//! End-to-end tests with real daemons on lab machines. They form one program, so that it is linked once and the tests
+//! run in parallel. See pair.rs for the common fixture.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod asked;
@@ -7,7 +7,7 @@ mod browser;
 mod cables;
 mod chaos;
 mod cluster;
-/// A bench has no harness, so the tests of this one run here.
+/// Benchmarks have no test harness, so this module's tests run here.
 #[path = "../../benches/failover/comparison.rs"]
 #[allow(dead_code)]
 mod comparison;

@@ -1,10 +1,9 @@
-//! The real daemon over every medium of ha.cf, and over media that fail, stick or come late; and ping nodes.
-//! Not here: what the groups do meanwhile (cluster.rs).
+//! Real daemons on every link type, on links that fail, stall or appear late, and with ping nodes.
 use crate::pair::{HARESOURCES, Member, Pair, pair_over};
 use std::time::Instant;
 use systole_lab::status::Medium;
 
-/// With a deadtime that leaves the addresses time for a stall, and is soon over for a dead link.
+/// Uses a deadtime that lets the addresses survive a stall, but still detects a dead link quickly.
 fn over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
     pair_over(media, auto_failback, haresources).with_times(5, 60)
 }
@@ -95,7 +94,7 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
     pair.wait("the tty open", |pair| Ok(medium(&pair.alpha, "/dev/ttyS9").is_some_and(|medium| medium.open)));
 }
 
-/// Its address may come from a DHCP server, its VLAN from a program that starts later.
+/// A network may appear late because of DHCP, or a VLAN that another program creates.
 #[test]
 fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     let mut pair = over(crate::pair::MEDIA, "on", "alpha 192.168.1.236 apache2\n");
@@ -105,7 +104,7 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     pair.beta.start();
     pair.wait("alpha to say what it lacks", |pair| {
         let why = pair.alpha.why();
-        Ok(why.contains("no interface here is in its network"))
+        Ok(why.contains("no interface is in this subnet"))
     });
     pair.settled("beta");
     on_alpha(&pair, "ip addr add 192.168.1.1/24 brd + dev eth0");
@@ -120,8 +119,8 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
 
 #[test]
 fn a_stuck_serial_line_delays_no_beat_elsewhere() {
-    // Fast beats fill the 64 KiB that the kernel keeps for a pseudo terminal within seconds.
-    // Deadtime is below the 3 s after which the line counts as stuck: a node that waited for the line would be declared dead.
+    // Fast heartbeats fill the kernel's 64 KiB pseudo-terminal buffer within seconds. Deadtime is below the 3 s after
+    // which the link counts as stuck, so a node that blocked on it would be declared dead.
     let media = format!("keepalive 20ms\n{}", crate::pair::MEDIA);
     let mut pair = pair_over(&media, "on", HARESOURCES).with_line("#@ expire off");
     meet(&mut pair, "/dev/ttyS0");
@@ -137,7 +136,7 @@ fn a_stuck_serial_line_delays_no_beat_elsewhere() {
     pair.wait("and to be heard", |pair| Ok(pair.beta.link_up("alpha", "/dev/ttyS0")));
 }
 
-/// Both nodes say of all ping nodes that they answer, or that they do not.
+/// Returns true if both nodes report this state for all ping nodes.
 fn reached(pair: &Pair, alive: bool) -> bool {
     let all = [&pair.alpha, &pair.beta].map(|member| member.status().pings);
     all.iter().all(|pings| pings.len() == 2 && pings.iter().all(|ping| ping.alive == alive))
@@ -145,7 +144,7 @@ fn reached(pair: &Pair, alive: bool) -> bool {
 
 #[test]
 fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
-    // Of the group only one host is there.
+    // Only one host of the ping group exists.
     let pings = "deadping 2\nping 192.168.1.100\nping_group hosts 192.168.1.99 192.168.1.100\n";
     let mut pair = over(&format!("{}{pings}", crate::pair::MEDIA), "on", HARESOURCES);
     pair.up();
@@ -158,7 +157,7 @@ fn ping_nodes_are_watched_and_their_silence_moves_nothing() {
     assert_eq!(status.code(), Some(1), "{}", status.out);
     assert!(status.out.contains("ping node 192.168.1.100 does not answer"), "{}", status.out);
     for member in [&pair.alpha, &pair.beta] {
-        pair.wait_for_log(member, "node 192.168.1.100: is dead (it answers no ping)");
+        pair.wait_for_log(member, "node 192.168.1.100: is dead (no response to ping)");
     }
     pair.client.silence(false).unwrap();
     pair.wait("the ping nodes to answer again", |pair| Ok(reached(pair, true)));

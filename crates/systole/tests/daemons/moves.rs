@@ -1,5 +1,4 @@
-//! Planned moves of a warm group, as its clients see them: with real daemons and real Apache, nobody loses a connection.
-//! Not here: what is warm and when (warm.rs).
+//! Switchovers of a warm group with real daemons and Apache: no client loses a connection.
 use crate::pair::{ADDRESS, Pair, TIMEOUT, pair};
 use rustix::process::Signal;
 use std::net::{IpAddr, Ipv6Addr};
@@ -13,10 +12,10 @@ const SIZE: usize = 30_000_000;
 const GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd00::236/64/eth0 apache2\n#@ warm=yes\n";
 const SIX: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x236);
 
-/// What a move leaves on the old owner while it serves on.
+/// Lists the routes and rules that the previously active node keeps while it drains connections.
 const LEFT: &str = "ip route show table local proto 115 && ip -6 route show table local proto 115 && nft list tables";
 
-/// A pair that is ready, with a large page on both, and on each another one.
+/// Starts a warm pair in which each node serves a different large file.
 fn warm_pair() -> Pair {
     // The old active node answers this probe from user space for IPv6, which a busy machine delays beyond the usual 30 ms.
     // Not much longer, because each move waits for up to two thirds of it for each address family.
@@ -25,7 +24,8 @@ fn warm_pair() -> Pair {
 
 fn warm_pair_probing_for(span: Duration) -> Pair {
     require_program("nft");
-    // The eager client loads the machine: no address is to expire of that, and no hands process to count as hung.
+    // The busy client loads the machine, so use timeouts that neither expire an address nor declare the hands process
+    // hung.
     let mut pair = pair("on", GROUP).with_times(20, 60);
     pair.set_timer("handover-probe", span);
     pair.client.run("ip address add fd00::100/64 dev eth0 nodad").unwrap();
@@ -48,7 +48,7 @@ fn download(pair: &Pair, address: IpAddr) -> Download {
     download
 }
 
-/// How often the client's kernel has had to send the first packet of a connection again.
+/// Returns the client's count of retransmitted SYNs.
 fn repeated_syns(pair: &Pair) -> u64 {
     let counters = std::fs::read_to_string(format!("/proc/{}/net/netstat", pair.client.pid())).unwrap();
     let mut lines = counters.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
@@ -56,7 +56,7 @@ fn repeated_syns(pair: &Pair) -> u64 {
     names.zip(values).find(|(name, _)| *name == "TCPSynRetrans").unwrap().1.parse().unwrap()
 }
 
-/// Every request so far was answered, and none had to be repeated: that would cost its client a second.
+/// Asserts that every request was answered without a retransmitted SYN, which would delay a client by a second.
 fn nothing_lost(pair: &Pair, prober: &Prober, repeated_before: u64) {
     let (all, lost) =
         prober.look(|seen| (seen.answers.len(), seen.answers.iter().filter(|answer| answer.who.is_none()).count()));
@@ -64,7 +64,7 @@ fn nothing_lost(pair: &Pair, prober: &Prober, repeated_before: u64) {
     assert_eq!(repeated_syns(pair), repeated_before, "first packets were lost\n{}", pair.logs());
 }
 
-/// The download is still under way, and ends with the whole file of alpha.
+/// Asserts that the download is still running, and that it then delivers alpha's whole file.
 fn completes(download: Download) {
     assert!(download.got() < SIZE, "it was over before the moves were");
     assert!(download.finish().unwrap() == vec![b'a'; SIZE], "all of it, and of one server");
@@ -83,7 +83,7 @@ fn ten_moves_in_a_row_lose_nothing_over_ipv6() {
 fn ten_moves(address: IpAddr) {
     let mut pair = warm_pair();
     let checked = pair.alpha.systole(&["check"]).out;
-    assert!(checked.contains("planned moves lose no connection"), "{checked}");
+    assert!(checked.contains("switchovers keep client connections open"), "{checked}");
     let repeated = repeated_syns(&pair);
     let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
     let group = pair.alpha.status().group().key;
@@ -104,9 +104,10 @@ fn ten_moves(address: IpAddr) {
     completes(download);
     nothing_lost(&pair, &prober, repeated);
     pair.never_two(from);
-    // Thousands of its connections would wait for the next owner, and keep the machine busy for a minute.
+    // Stop the client, or thousands of connections would queue for the next active node and load the machine for a
+    // minute.
     drop(prober);
-    // What helps the moves is in nobody's way when the owner dies right after one.
+    // Connection draining must not hinder a failover right after a switchover.
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     let cut = pair.beta.power_cut();
@@ -124,7 +125,7 @@ fn who_serves_on_without_the_ipv6_address_is_not_taken_for_its_owner() {
     all_ask_anew(SIX.into());
 }
 
-/// Everybody forgets his neighbours and asks anew, while the old owner has a long talk with one of them.
+/// Flushes the neighbour caches while the previously active node is still draining a download.
 fn all_ask_anew(address: IpAddr) {
     let pair = warm_pair();
     let repeated = repeated_syns(&pair);
@@ -132,7 +133,7 @@ fn all_ask_anew(address: IpAddr) {
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     let moved = Instant::now();
-    // Not what is being asked for: the kernel would throw away the packets that wait for the answer.
+    // Keep incomplete entries, because flushing them drops the packets that wait for resolution.
     let forget = "ip neighbour flush dev eth0 nud reachable nud stale nud delay nud probe";
     // Few rounds: the new active node forwards the download for a minute only.
     for _ in 0..5 {
@@ -153,7 +154,7 @@ fn all_ask_anew(address: IpAddr) {
     nothing_lost(&pair, &prober, repeated);
     pair.never_two(from);
     assert!(!pair.logs().contains("also answers"), "{}", pair.logs());
-    // When nobody needs it any more it ends.
+    // Draining ends with the last connection.
     pair.wait("the end of it", |pair| Ok(pair.alpha.sh(LEFT).is_empty()));
 }
 
@@ -184,13 +185,13 @@ fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
         assert_eq!(hidden.code(), Some(0), "{}", hidden.err);
     }
     let checked = pair.alpha.systole(&["check"]).out;
-    assert!(checked.contains("planned moves cut open connections: the kernel refuses"), "{checked}");
+    assert!(checked.contains("switchovers drop open connections: the kernel rejects"), "{checked}");
     let (from, download) = (Instant::now(), download(&pair, ADDRESS.into()));
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     pair.settled("beta");
     pair.never_two(from);
     assert!(download.finish().is_err(), "this is what the other tests would see without it");
-    pair.wait_for_log(&pair.alpha, "connections that are open here will be lost in the move to beta: nft ended");
-    pair.wait_for_log(&pair.beta, "connections that were open on alpha are lost in this move: alpha does not");
+    pair.wait_for_log(&pair.alpha, "the switchover to beta will drop open connections: nft failed with");
+    pair.wait_for_log(&pair.beta, "the switchover from alpha drops open connections: alpha is not draining");
 }

@@ -40,7 +40,7 @@ pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
     if let Some(all) = &status.voices {
         table(&mut out, &format!("Quorum: {}", voices::quorum(status)), all.voices.iter().map(voice).collect(), colour);
     }
-    table(&mut out, "Safeguards", status.safeguards.iter().map(safeguard).collect(), colour);
+    table(&mut out, "Safeguards", status.safeguards.iter().map(|check| safeguard(check, status)).collect(), colour);
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
     let media = status.media.iter().map(|medium| {
         let state = if medium.open { plain("open", GREEN) } else { plain("not open", RED) };
@@ -237,13 +237,17 @@ fn voice(voice: &VoiceStatus) -> Vec<Cell> {
     vec![plain(&voice.name, BOLD), kind, plain(&voices::word(voice), "")]
 }
 
-fn safeguard(check: &Check) -> Vec<Cell> {
+fn safeguard(check: &Check, status: &Status) -> Vec<Cell> {
     let tone = match check.result {
         Health::Healthy => GREEN,
         Health::Failed => RED,
         Health::Unknown => YELLOW,
     };
-    vec![plain(&check.subject, BOLD), plain(check.result.as_str(), tone), plain(&safeguards::age(check), DIM)]
+    vec![
+        plain(&safeguards::title(check, status), BOLD),
+        plain(check.result.as_str(), tone),
+        plain(&safeguards::age(check), DIM),
+    ]
 }
 
 fn ping(ping: &PingStatus) -> Vec<Cell> {

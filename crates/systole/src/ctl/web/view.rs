@@ -99,7 +99,7 @@ pub fn of(seen: &Seen, stories: &Stories) -> View {
         troubles: troubles.iter().map(|one| Sentence { tone: tone(one), text: one.text.clone() }).collect(),
         nodes: nodes.map(|one| node(one, status)).chain(status.voices.iter().flat_map(witness)).collect(),
         groups,
-        safeguards: status.safeguards.iter().map(safeguard).collect(),
+        safeguards: status.safeguards.iter().map(|check| safeguard(check, status)).collect(),
         history: days(stories, now_ms),
         remarks: remarks
             .chain(status.voices.iter().map(|_| format!("Quorum: {}", voices::quorum(status))))
@@ -210,7 +210,7 @@ fn node(node: &NodeStatus, status: &Status) -> Row {
     }
 }
 
-fn safeguard(check: &Check) -> Row {
+fn safeguard(check: &Check, status: &Status) -> Row {
     let tone = match check.result {
         Health::Healthy => Tone::Fine,
         Health::Failed => Tone::Degraded,
@@ -219,7 +219,7 @@ fn safeguard(check: &Check) -> Row {
     let age = safeguards::age(check);
     let note = check.reason.as_ref().map(|reason| format!("{age}; {reason}")).or(Some(age));
     Row {
-        name: check.subject.clone(),
+        name: safeguards::title(check, status),
         tone,
         state: check.result.as_str().to_owned(),
         note,

@@ -1,5 +1,4 @@
-//! What can happen to one machine, one cable or the router, and how it is mended.
-//! Not here: when, and what it costs.
+//! The faults of the chaos test, and how to inject and repair each.
 
 use crate::pair::{Member, Pair, signal};
 use crate::stalls::Dice;
@@ -40,7 +39,7 @@ const KINDS: [Kind; 13] = [
     Kind::RouterSilent,
 ];
 
-/// One kind, and the machine that it hits.
+/// A fault and the node that it affects.
 #[derive(Debug, Clone, Copy)]
 pub struct Misfortune {
     kind: Kind,
@@ -113,15 +112,15 @@ impl fmt::Display for Misfortune {
             Kind::PowerCut => write!(f, "power cut of {who}"),
             Kind::Unplugged => write!(f, "RJ45 of {who} pulled"),
             Kind::NullModem => write!(f, "null-modem pulled"),
-            Kind::SilentPort => write!(f, "switch silent behind {who}"),
-            Kind::DeafPort => write!(f, "switch deaf for {who}"),
-            Kind::StandsStill => write!(f, "{who} stands still"),
-            Kind::HeartKilled => write!(f, "heart of {who} killed"),
-            Kind::HandsKilled => write!(f, "hands of {who} killed"),
-            Kind::BothKilled => write!(f, "both daemons of {who} killed"),
+            Kind::SilentPort => write!(f, "switch port of {who} drops all traffic"),
+            Kind::DeafPort => write!(f, "switch port of {who} drops traffic one way"),
+            Kind::StandsStill => write!(f, "{who} stalls"),
+            Kind::HeartKilled => write!(f, "heart process of {who} killed"),
+            Kind::HandsKilled => write!(f, "hands process of {who} killed"),
+            Kind::BothKilled => write!(f, "both processes of {who} killed"),
             Kind::Stopped => write!(f, "clean stop of {who}"),
             Kind::ServiceKilled => write!(f, "Apache of {who} killed"),
-            Kind::BeatsFiltered => write!(f, "beats filtered on {who}"),
+            Kind::BeatsFiltered => write!(f, "heartbeats filtered on {who}"),
             Kind::RouterSilent => write!(f, "router silent"),
         }
     }

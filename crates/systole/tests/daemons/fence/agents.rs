@@ -1,4 +1,4 @@
-//! Debian's fence agents that differ from the others, called through `systole fence test`.
+//! Runs `systole fence test` with those of Debian's fence agents that need special handling.
 
 use crate::pair::{Member, Pair, write};
 use crate::witness::{PATIENT_TIMES, THIRD, says, shows, three};
@@ -6,7 +6,7 @@ use systole_lab::{Process, require_program};
 
 const ASK: &[&str] = &["fence", "test", "beta", "--ask-only"];
 
-/// A board with a self-signed certificate, which reports that its machine is on.
+/// Starts a mock BMC with a self-signed certificate, which reports that its machine is on.
 pub fn redfish_board(pair: &Pair, pi: &Member) -> Process {
     ["fence_redfish", "openssl"].into_iter().for_each(require_program);
     for (path, json) in [
@@ -28,7 +28,7 @@ fn with_the_line_of_the_manual() -> (Pair, Member, Process) {
     let line = manual.lines().find(|line| line.starts_with("#@ fence beta fence_redfish")).unwrap();
     let (pair, pi) = three(PATIENT_TIMES, &line.replace("10.0.0.12", THIRD));
     pair.write("beta.secret", "hunter2\n", 0o600);
-    // A machine of the lab trusts no authority at all.
+    // Lab machines have no CA bundle, so create one.
     pair.alpha
         .sh("mkdir -p /etc/ssl/certs; openssl req -x509 -newkey ed25519 -nodes -subj /CN=authority -keyout /etc/key \
                    -out /etc/ssl/certs/ca-certificates.crt");
@@ -48,7 +48,7 @@ fn the_redfish_line_of_the_manual_works_and_a_refused_certificate_names_its_fix(
 fn a_board_as_the_only_fence_gets_a_remark() {
     let (mut pair, _pi, _board) = with_the_line_of_the_manual();
     pair.up();
-    shows(&pair, &pair.alpha, 0, "the only fence of beta is its management board");
+    shows(&pair, &pair.alpha, 0, "the only fence device of beta is its BMC");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Fence lines that start a daemon and do not protect it, and their secrets.
+//! Fence lines that are accepted but give no protection, and the handling of their secrets.
 
 use crate::http::{Server, response};
 use crate::pair::{CLIENT, HARESOURCES, Pair, pair_with, patient_pair};
@@ -26,7 +26,7 @@ fn reload_refuses_a_new_line_for_no_node() {
     let good = pair.alpha.sh("cat /etc/ha.d/ha.cf");
     for name in ["btea", "beta:", "192.168.1.2"] {
         pair.write("ha.cf", &good.replace("fence beta", &format!("fence {name}")), 0o644);
-        says(&pair.alpha, &["reload"], 1, &format!("a new fence line is for `{name}`, which is no node"));
+        says(&pair.alpha, &["reload"], 1, &format!("a new fence line is for `{name}`, which is not a node"));
     }
     assert!(pair.alpha.alive().is_ok());
 }
@@ -35,10 +35,10 @@ fn reload_refuses_a_new_line_for_no_node() {
 fn an_old_line_for_no_node_degrades_the_status_and_blocks_no_reload() {
     let (mut pair, _strip) = with_fences([("alpha", 1), ("btea", 2)]);
     pair.up();
-    shows(&pair, &pair.alpha, 1, "line 10 of ha.cf is for no node of this cluster");
+    shows(&pair, &pair.alpha, 1, "line 10 of ha.cf names no node of this cluster");
     pair.edit(|text| format!("# a new first line\n{text}"));
     pair.reload(systole_lab::Side::Alpha);
-    shows(&pair, &pair.alpha, 1, "line 11 of ha.cf is for no node of this cluster");
+    shows(&pair, &pair.alpha, 1, "line 11 of ha.cf names no node of this cluster");
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn one_plug_for_both_nodes_degrades_both() {
     let (mut pair, _strip) = with_fences([("alpha", 1), ("beta", 1)]);
     pair.up();
     pair.both().into_iter().for_each(|member| shows(&pair, member, 1, "name the same plug"));
-    says(&pair.alpha, &["check"], 1, "the fences of alpha and beta name the same plug");
+    says(&pair.alpha, &["check"], 1, "the fence devices of alpha and beta control the same outlet");
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn fences_give_no_level_4_to_a_database_on_local_disks() {
     says(&pair.alpha, &["check"], 1, "`mariadb` is not replicated");
 }
 
-/// The timeout of its request is longer than that of the test.
+/// The device's request timeout is longer than the test's.
 #[test]
 fn a_device_that_hangs_shows_before_its_request_times_out() {
     let mut pair = patient_pair("off", HARESOURCES).with_line(&line("beta", 2)).with_times(4, 60);
@@ -69,7 +69,7 @@ fn a_device_that_hangs_shows_before_its_request_times_out() {
     pair.up();
     pair.wait("a good answer", |pair| Ok(super::fence(&pair.alpha)["tested_ms"].is_u64()));
     answers.store(false, Ordering::SeqCst);
-    shows(&pair, &pair.alpha, 1, "does not work: it does not answer within");
+    shows(&pair, &pair.alpha, 1, "does not work: no response within");
 }
 
 #[test]

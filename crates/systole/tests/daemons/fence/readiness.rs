@@ -1,4 +1,4 @@
-//! What `systole fence test` proves, and what `status` says until then.
+//! The effect of `systole fence test` on the status and the protection level.
 
 use super::Rack;
 use crate::pair::HARESOURCES;
@@ -6,7 +6,7 @@ use crate::pair::HARESOURCES;
 const DISK: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/disk ;;\nstop) rm -f /run/disk ;;\n\
                     status) test -e /run/disk && echo running || echo stopped ;;\nesac\n";
 
-/// Its daemons do not fence the node that a test has switched off.
+/// Uses long timeouts, so that the daemons do not fence a node that the test has powered off.
 fn patient_rack() -> Rack {
     let rack = Rack::new();
     Rack { pair: rack.pair.with_times(300, 600).with_line("#@ fastdead off"), ..rack }
@@ -23,7 +23,7 @@ fn a_shared_disk_is_degraded_until_a_fence_has_passed_its_test() {
     rack.pair.write("resource.d/iscsi-disk", DISK, 0o755);
     rack.pair.write("haresources", &HARESOURCES.replace("apache2", "iscsi-disk apache2"), 0o644);
     let mut rack = rack.started();
-    let (missing, (code, said)) = ("has a shared disk, and no fence of beta has passed its test", status(&rack));
+    let (missing, (code, said)) = ("has a shared disk, and no fence device of beta has passed a test", status(&rack));
     assert!(code == Some(1) && said.contains(missing) && !said.contains("Protection level 4"), "{said}");
     assert_eq!(rack.systole("fence test beta --yes").0, Some(0));
     rack.boots = true;
@@ -38,7 +38,7 @@ fn the_test_of_a_second_device_waits_until_the_node_is_back() {
     let mut rack = rack.started();
     rack.boots = true;
     let (code, said) = rack.systole("fence test beta --yes");
-    assert!(code == Some(0) && said.matches("has fallen silent").count() == 2, "{said}");
+    assert!(code == Some(0) && said.matches("its heartbeats have stopped").count() == 2, "{said}");
     let switched =
         |rack: &Rack| crate::asked::told(&rack.pair.alpha.node).unwrap_or_default()["fences"][1]["switched"] == true;
     rack.wait("the result of the second device", switched);
@@ -47,7 +47,8 @@ fn the_test_of_a_second_device_waits_until_the_node_is_back() {
 #[test]
 fn a_device_that_has_refused_to_switch_stays_a_finding_until_it_passes_a_test() {
     let mut rack = Rack::up();
-    let has_refused = |rack: &Rack| super::fence(&rack.pair.alpha)["fails"].to_string().contains("did not switch");
+    let has_refused =
+        |rack: &Rack| super::fence(&rack.pair.alpha)["fails"].to_string().contains("failed to power the node off");
     rack.read_only = true;
     rack.pair.beta.power_cut();
     rack.pair.beta.node.power_on().unwrap();

@@ -1,4 +1,4 @@
-//! What reaches the scripts that run resources, and who may speak to the daemon: F4, F17, F18, F19.
+//! Isolation of resource scripts, and access control on the control socket: F4, F17, F18, F19.
 
 use super::frames::{beat_of, next, sha1, signed};
 use crate::pair::{Pair, pair, write};
@@ -6,13 +6,13 @@ use systole_core::message::Hold;
 use systole_core::{Body, Message};
 use systole_lab::Stranger;
 
-/// Arguments that a shell would do something with.
+/// Arguments that a shell would expand or execute.
 const ARGUMENTS: [&str; 7] = ["$(touch${IFS}/var/owned)", "*", ";id", "`id`", "a'b\"c", "~root", "$HOME&&x|y>z"];
-/// What the scripts note themselves down in.
+/// The files in which the script records its environment, descriptors and arguments.
 const NOTES: [&str; 3] = ["/var/spy.env", "/var/spy.fds", "/var/spy.args"];
 const NUMBER: &str = "64111";
 
-/// `find` has one descriptor of its own, which is gone when its line is read.
+/// A resource script that records what it inherits.
 const SPY: &str = "#!/bin/bash
 env >>/var/spy.env
 find /proc/$$/fd -type l -printf '%f %l\\n' >>/var/spy.fds
@@ -43,7 +43,7 @@ fn spied() -> (Pair, Stranger) {
 fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
     let (pair, stranger) = spied();
     for words in ["standby", "takeover"] {
-        // Somebody who has the key, and sends fields whose names mean something to a shell.
+        // An attacker who has the key sends fields named like special shell variables.
         for name in ["alpha", "beta"] {
             let genuine = beat_of(&stranger, name, &sha1(1));
             for (step, body) in bodies().into_iter().enumerate() {
@@ -90,7 +90,7 @@ fn bodies() -> [Body; 3] {
     [Body::Starting, Body::AskResources { hold: Hold::All, info: "me".into() }, Body::Other { kind: "hostile".into() }]
 }
 
-/// Root acts; members of haclient read; nobody else is let in.
+/// Root has full access, members of haclient may read, and other users are rejected.
 fn who_may_ask(pair: &Pair) {
     let shown = pair.alpha.node.run(&["stat", "-c", "%a %U:%G", "/run/systole/control"]).unwrap().out;
     assert_eq!(shown.trim(), "660 root:haclient");
@@ -102,7 +102,10 @@ fn who_may_ask(pair: &Pair) {
     let reader = ask(NUMBER, &["status"]);
     assert_eq!(reader.code(), Some(0), "{}{}", reader.out, reader.err);
     let acting = ask(NUMBER, &["standby"]);
-    assert!(acting.code() != Some(0) && format!("{}{}", acting.out, acting.err).contains("be root"), "{acting:?}");
+    assert!(
+        acting.code() != Some(0) && format!("{}{}", acting.out, acting.err).contains("run the command as root"),
+        "{acting:?}"
+    );
     for words in ["status", "standby"] {
         let nobody = ask("65534", &[words]);
         assert!(nobody.code() != Some(0) && nobody.err.contains("root"), "{nobody:?}");

@@ -1,11 +1,10 @@
-//! That nothing has happened: the service where it was, both nodes active, and no word of the contrary in either log.
-//! Not here: what was done to them meanwhile.
+//! Asserts that a pair was undisturbed: no group moved, both nodes stayed up, and neither log reports otherwise.
 
 use crate::pair::Pair;
 use std::time::Instant;
 
-/// What a log says when a peer is judged or a group moves. A node that hears of a number which it never said steps
-/// past it with a new life; that moves nothing and is no alarm.
+/// Log messages about a dead peer or a moving group. A node that raises its generation to skip a forged sequence number
+/// moves nothing, so that message is not listed.
 const ALARMS: [&str; 8] = [
     "is dead",
     "returning after partition",
@@ -17,7 +16,7 @@ const ALARMS: [&str; 8] = [
     "panicked",
 ];
 
-/// A moment from which on all is to stay as it is.
+/// The start of a period in which nothing may change.
 pub struct Calm {
     pub from: Instant,
     said: [usize; 2],
@@ -28,7 +27,7 @@ impl Calm {
         Calm { from: Instant::now(), said: pair.both().map(|member| member.said().len()) }
     }
 
-    /// Nothing has moved since; `owner` serves.
+    /// Asserts that nothing has moved and that `owner` is active.
     pub fn holds(&self, pair: &Pair, owner: &str, what: &str) {
         pair.settled(owner);
         pair.undisturbed(owner, self.from);
@@ -45,7 +44,7 @@ impl Calm {
         assert!(!self.lines(pair).iter().any(|line| line.contains("Late heartbeat")), "{}", pair.logs());
     }
 
-    /// What both logs have said since.
+    /// Returns the new lines of both logs.
     pub fn lines(&self, pair: &Pair) -> Vec<String> {
         let mut all = Vec::new();
         for (member, known) in pair.both().into_iter().zip(self.said) {
@@ -54,7 +53,7 @@ impl Calm {
         all
     }
 
-    /// How many frames were refused for that reason since, by the lines of both logs, and in how many lines.
+    /// Returns the number of frames rejected for this reason, and the number of log lines that report them.
     pub fn refused(&self, pair: &Pair, reason: &str) -> (u64, usize) {
         let lines = self.lines(pair);
         let told = lines.iter().filter(|line| line.contains(&format!("frame(s) refused ({reason})")));

@@ -1,4 +1,4 @@
-//! Single frames in the name of a node, signed as that node would: F6, F7, F8, F9, F10, F21.
+//! Forged frames with a valid signature: F6, F7, F8, F9, F10, F21.
 
 use super::calm::Calm;
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
@@ -11,7 +11,7 @@ use systole_core::{Body, Generation, Message};
 use systole_lab::Stranger;
 use systole_wire::Keys;
 
-/// Both nodes beat on for longer than a deadtime after what was sent.
+/// Waits until both nodes have sent heartbeats for longer than deadtime.
 fn beaten_on(pair: &Pair, stranger: &Stranger, keys: &Keys) {
     let from = Instant::now();
     pair.wait("12 beats of both", |_| {
@@ -32,7 +32,7 @@ fn one_frame_with_a_number_or_a_life_far_ahead_moves_nothing() {
             stranger.shout(&signed(&ahead, &[], &keys)).unwrap();
         }
         beaten_on(&pair, &stranger, &keys);
-        calm.holds(&pair, "alpha", &format!("a number {step} ahead in a life {life} ahead"));
+        calm.holds(&pair, "alpha", &format!("sequence number {step} ahead, generation {life} ahead"));
     }
 }
 
@@ -56,7 +56,7 @@ fn words_of_the_old_protocol_are_nothing_between_two_that_speak_claims() {
         Body::Other { kind: "you_are_dead".into() },
     ] {
         for name in ["alpha", "beta"] {
-            // With the number that comes next, so that it is fresh.
+            // Use the next sequence number, so that the frame is not dropped as old.
             let genuine = beat_of(&stranger, name, &keys);
             stranger.shout(&signed(&next(&genuine, 1, body.clone()), &[], &keys)).unwrap();
         }
@@ -142,7 +142,8 @@ fn a_leftover_crc_lets_nobody_in() {
 #[test]
 fn a_node_that_lost_its_life_number_and_its_clock_comes_back() {
     let mut pair = pair("off", HARESOURCES);
-    // As after a clock that ran years ahead: the next life, without the file and with a right clock, is a lower one.
+    // Simulate a clock that was years ahead. Without this file, the next generation is derived from the clock and is
+    // lower.
     let file = pair.beta.node.disk("/var/lib/heartbeat/hb_generation");
     std::fs::write(&file, format!("{:>15}\n", 4_000_000_000_u64)).unwrap();
     pair.up();
@@ -164,8 +165,8 @@ fn a_node_that_lost_its_life_number_and_its_clock_comes_back() {
 fn the_way_from_crc_to_sha1_keeps_the_pair_together() {
     let (mut pair, _stranger) = open_pair();
     assert!(is_forgeable(&pair));
-    assert!(pair.alpha.systole(&["status"]).out.contains("protects nothing"));
-    assert!(pair.alpha.said().contains("Frames can be forged: crc (key 1) protects nothing"));
+    assert!(pair.alpha.systole(&["status"]).out.contains("provides no authentication"));
+    assert!(pair.alpha.said().contains("Heartbeats can be forged: crc (key 1) provides no authentication"));
     let steps = [
         "auth 1\n1 crc\n2 sha1 a-secret-of-the-test\n#@ accept 1\n",
         "auth 2\n1 crc\n2 sha1 a-secret-of-the-test\n#@ accept 1\n",

@@ -1,5 +1,4 @@
-//! Frames that no node of the pair ever sent: whole ones with changed messages, and bytes that only look like frames.
-//! Not here: who sends them when.
+//! Builds forged and malformed frames.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use systole_wire::{Frame, Keys, Method, Stamp, Value, decode_datagram, encode_ne
 
 pub const SECRET: &str = "a-secret-of-the-test";
 
-/// What a pen writes with.
+/// Returns a crc key, which has no secret.
 pub fn crc(number: u8) -> Keys {
     Keys::new(number, [(number, Method::Crc, Vec::new())]).unwrap()
 }
@@ -18,7 +17,7 @@ pub fn sha1(number: u8) -> Keys {
     Keys::new(number, [(number, Method::Sha1, SECRET.into())]).unwrap()
 }
 
-/// A message as a frame with further fields, signed.
+/// Encodes and signs a message with additional fields.
 pub fn signed(message: &Message, more: &[(&str, &str)], keys: &Keys) -> Vec<u8> {
     encode_net(&frame(message, more), keys)
 }
@@ -32,13 +31,13 @@ pub fn frame(message: &Message, more: &[(&str, &str)]) -> Frame {
     frame
 }
 
-/// The message in a datagram, if these keys vouch for it.
+/// Decodes a datagram if it verifies with these keys.
 pub fn read(bytes: &[u8], keys: &Keys) -> Option<Message> {
     let frame = decode_datagram(bytes, keys).ok()?;
     Some(message::decode(frame).ok()?.into_inner().0)
 }
 
-/// The newest beat of `node` that the stranger has heard; waits for one sent after the call.
+/// Waits for a new heartbeat from `node` and returns it.
 pub fn beat_of(stranger: &Stranger, node: &str, keys: &Keys) -> Message {
     let (from, limit) = (Instant::now(), Duration::from_secs(60));
     while from.elapsed() < limit {
@@ -52,7 +51,7 @@ pub fn beat_of(stranger: &Stranger, node: &str, keys: &Keys) -> Message {
     panic!("{node} was not heard for {limit:?}");
 }
 
-/// How many beats of `node` the stranger has heard since then.
+/// Counts the heartbeats captured from `node` since `from`.
 pub fn beats_since(stranger: &Stranger, node: &str, keys: &Keys, from: Instant) -> usize {
     let heard = stranger.heard(from).into_iter().filter_map(|datagram| read(&datagram.bytes, keys));
     heard.filter(|m| m.from.as_str() == node && matches!(m.body, Body::Status { .. })).count()
@@ -62,7 +61,7 @@ pub fn beats_since(stranger: &Stranger, node: &str, keys: &Keys, from: Instant) 
 pub fn next(of: &Message, step: u64, body: Body) -> Message {
     let sequence = of.sequence.map(|n| Sequence(n.0 + step));
     let to = Some(NodeName::new(if of.from.as_str() == "alpha" { "beta" } else { "alpha" }).unwrap());
-    let to = to.filter(|_| !matches!(body, Body::Status { .. } | Body::ShutDone));
+    let to = if matches!(body, Body::Status { .. } | Body::ShutDone) { None } else { to };
     Message { sequence, body, to, ..of.clone() }
 }
 
@@ -71,7 +70,7 @@ pub fn address(node: &str) -> Ipv4Addr {
     Ipv4Addr::new(192, 168, 1, if node == "alpha" { 1 } else { 2 })
 }
 
-/// One datagram in netstring form around any bytes, with a crc that fits under key 1.
+/// Wraps arbitrary bytes in a netstring frame with a valid crc for key 1.
 pub fn net(fields: &[u8]) -> Vec<u8> {
     let mut bytes = [b"###\n", fields, b"%%%\n"].concat();
     let tail = format!("1 {:x}", sum(&bytes));
@@ -79,7 +78,7 @@ pub fn net(fields: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// One frame in text form around any lines, with a crc that fits under key 1.
+/// Wraps arbitrary lines in a text frame with a valid crc for key 1.
 pub fn text(lines: &[u8]) -> Vec<u8> {
     [b">>>\n", lines, format!("auth=1 {:x}\n<<<\n", sum(lines)).as_bytes()].concat()
 }
@@ -96,7 +95,7 @@ fn sum(bytes: &[u8]) -> u32 {
     !value
 }
 
-/// `LEN:(T)NAME=VALUE,` as it should be.
+/// Encodes a well-formed field: `LEN:(T)NAME=VALUE,`.
 fn field(kind: &str, name: &str, value: &str) -> Vec<u8> {
     let inner = format!("({kind}){name}={value}");
     format!("{}:{inner},", inner.len()).into_bytes()
@@ -109,7 +108,7 @@ fn beat_with(front: &[u8]) -> Vec<u8> {
     [front, &fields].concat()
 }
 
-/// Damaged datagrams by the reason for which each is refused; every one that can be is signed as it should be.
+/// Returns malformed datagrams by their expected rejection reason. They are correctly signed where possible.
 pub fn damaged() -> Vec<(&'static str, Vec<Vec<u8>>)> {
     let kinds = ["2", "3", "4", "5", "6", "7", "9", "A", "-", "\0", "\u{7f}"];
     let odd_kinds = ["", "77", "-1", "000"];

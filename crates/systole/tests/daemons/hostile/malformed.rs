@@ -1,4 +1,4 @@
-//! Bytes that are no frames, names that are no names, and many of both: F1, F2, F5, F14, F15.
+//! Malformed frames, invalid node names and floods: F1, F2, F5, F14, F15.
 
 use super::calm::Calm;
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
@@ -8,7 +8,7 @@ use systole_core::{Body, Generation, Message, NodeName, Sequence};
 use systole_lab::{Stranger, Turn};
 use systole_wire::encode_text;
 
-/// A pair whose frames anybody can sign, and a stranger.
+/// Starts a pair with a crc key, which anyone can forge, and an attacker's machine.
 pub fn open_pair() -> (Pair, Stranger) {
     open_pair_over(MEDIA)
 }
@@ -49,7 +49,7 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
     one_line_in_ten_seconds(&pair, &calm);
 }
 
-/// Each reason has had its line, and no more lines than ten seconds allow for each of two nodes and two links.
+/// Asserts at most one log line per reason in ten seconds, for each of the two nodes and two links.
 fn one_line_in_ten_seconds(pair: &Pair, calm: &Calm) {
     let allowed = 4 * (1 + calm.from.elapsed().as_secs() as usize / 10);
     for (reason, _) in damaged() {
@@ -70,7 +70,7 @@ fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
         let field = |(n, v): &(&str, &str)| format!("{}:(0){n}={v},", n.len() + v.len() + 4);
         stranger.shout(&net(fields.iter().map(field).collect::<String>().as_bytes())).unwrap();
     }
-    // Names that are well-formed, with the identity of a node that is known.
+    // Send valid but unknown names with the UUID of a known node.
     for i in 0..200 {
         let mut message = genuine.clone();
         message.from = NodeName::new(&format!("mallory-{i}")).unwrap();
@@ -114,7 +114,7 @@ fn flood() -> (Pair, Calm) {
     let longest = net(&vec![b'x'; 60_000]);
     let ends = Instant::now() + Duration::from_secs(4);
     let mut sent = 0_u64;
-    // Longer than deadtime: a link that was drowned would be declared dead.
+    // Flood for longer than deadtime, so that an overwhelmed link would be declared dead.
     while Instant::now() < ends || sent < 4000 {
         for _ in 0..25 {
             stranger.shout(&wrong).unwrap();
@@ -153,7 +153,7 @@ fn any_number_of_older_lives_is_one_line_and_no_more_beats() {
     pair.wait("a line of it", |pair| {
         Ok(calm.lines(pair).iter().any(|line| line.contains("an older life of node alpha")))
     });
-    // Keepalive is 200 ms; a beat for each of these frames would be a beat each millisecond.
+    // Keepalive is 200 ms. Answering each of these frames would send a heartbeat every millisecond.
     let beats = beats_since(&stranger, "beta", &keys, from);
     let regular = from.elapsed().as_millis() as usize / 200;
     assert!(beats <= regular + 90, "{beats} beats of beta in {:?}", from.elapsed());
@@ -191,7 +191,7 @@ fn asking_for_everything_again_is_answered_within_bounds() {
     }
     pair.cable.inject(0, &encode_text(&requests[0], &keys)).unwrap();
     calm.holds(&pair, "alpha", "requests to send again");
-    // Fifty numbers at most, each at most every 240 ms, and the beats; for two nodes.
+    // Each of the two nodes may resend 50 messages every 240 ms, in addition to its heartbeats.
     let rounds = from.elapsed().as_millis() as usize / 240 + 1;
     let heard = stranger.heard(from).len();
     assert!(heard <= 2 * rounds * (50 + 5), "{heard} datagrams in answer, {rounds} rounds\n{}", pair.logs());

@@ -1,4 +1,4 @@
-//! What was said once, said again by somebody who recorded it, authentic and signed with sha1: F11, F12, F13.
+//! Replays of recorded frames with valid sha1 signatures: F11, F12, F13.
 
 use super::calm::Calm;
 use super::frames::{beats_since, read, sha1};
@@ -22,7 +22,7 @@ fn recorded(mut pair: Pair) -> (Pair, Stranger) {
     (pair, stranger)
 }
 
-/// The frames of one node's life, in order.
+/// Returns the frames of one incarnation of a node, in order.
 fn life_of(node: &str, life: Generation, heard: &[Datagram]) -> Vec<Vec<u8>> {
     let of_it = |datagram: &&Datagram| {
         read(&datagram.bytes, &sha1(1)).is_some_and(|m| m.from.as_str() == node && m.generation == Some(life))
@@ -43,7 +43,7 @@ fn is_goodbye(bytes: &[u8]) -> bool {
     read(bytes, &sha1(1)).is_some_and(|message| message.body == Body::ShutDone)
 }
 
-/// Says these frames again and again, one every `pause`, while `work` runs.
+/// Replays the frames in a loop, one every `pause`, while `work` runs.
 pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
     struct End<'a>(&'a AtomicBool);
     impl Drop for End<'_> {
@@ -70,7 +70,7 @@ pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Durat
 
 #[test]
 fn a_recording_moves_no_running_node() {
-    // With failback, so that a home which is only a recording would be given its group.
+    // Enable failback, so that the group would move to a home node that only appears to be alive.
     let (mut pair, stranger) = recorded(pair("on", HARESOURCES));
     let from = Instant::now();
     for words in ["standby", "takeover"] {
@@ -100,7 +100,7 @@ fn a_recording_moves_no_running_node() {
     never_delivered(pair, &stranger);
 }
 
-/// Frames that their sender said into a cut cable, brought by somebody else after its death.
+/// Replays frames that a node sent during a partition, after that node has died.
 fn never_delivered(mut pair: Pair, stranger: &Stranger) {
     let ear = pair.alpha.node.ear().unwrap();
     pair.cable.cut();
@@ -150,7 +150,7 @@ fn a_recording_convinces_no_booting_node() {
     assert!(is_goodbye(first.last().unwrap()), "the first life ended with a goodbye");
     let farewell = first.get(first.len() - 8..).unwrap();
 
-    // The standby boots, and before and while it hears the living owner it hears that owner's old goodbye.
+    // While the standby boots, replay an old shutdown notice of the active node, which is still running.
     let begun = Instant::now();
     for forgets in [false, true] {
         if forgets {
@@ -160,7 +160,7 @@ fn a_recording_convinces_no_booting_node() {
         }
         pair.beta.node.power_on().unwrap();
         let known = pair.beta.said().len();
-        // For a moment, shorter than its peer's deadtime, the owner is not heard at all.
+        // Make the active node unreachable for less than deadtime.
         pair.alpha.node.silence(true).unwrap();
         pair.cable.cut();
         while_said_again(&stranger, farewell, Duration::from_millis(10), || {
@@ -181,7 +181,7 @@ fn a_recording_convinces_no_booting_node() {
         assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
     }
 
-    // The owner is dead; its old beats do not make a booting node believe that it lives.
+    // Replayed heartbeats of a dead node must not convince a booting node that it is alive.
     pair.wait("what was heard to be on disk", |pair| {
         let newest = stranger.heard(begun).into_iter().rev().find_map(|d| read(&d.bytes, &sha1(1)));
         Ok(newest.is_some() && pair.beta.node.disk("/var/lib/heartbeat/peers").exists())

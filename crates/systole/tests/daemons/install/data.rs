@@ -1,5 +1,4 @@
-//! Debian's PostgreSQL on two machines with a systemd of their own: the helpers that all its stories share.
-//! Not here: power cuts under clients that write (postgresql.rs).
+//! Shared helpers for tests of Debian's PostgreSQL on two machines with systemd.
 
 mod accidents;
 mod driver;
@@ -17,7 +16,7 @@ struct Node<'a> {
     version: u32,
 }
 
-/// The variables and functions that every script of a story can use. `driver` passes what the daemon would.
+/// Variables and functions for the test scripts. `driver` calls the replica script as the daemon would.
 const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C
     ETC=/etc/postgresql/$V/main DATA=/var/lib/postgresql/$V/main BIN=/usr/lib/postgresql/$V/bin UNIT=postgresql@$V-main
     pg() { setpriv --reuid=postgres --regid=postgres --init-groups "$@"; }
@@ -100,7 +99,7 @@ impl Node<'_> {
         self.expect("mount -o remount,size=64m /run; cat /dev/zero >>/run/filler", 1, "No space left");
     }
 
-    /// Leaves what Debian's package does, with a table whose one row names this node.
+    /// Creates a cluster as Debian's package does, plus a table with one row that names this node.
     fn create_cluster(self) {
         self.sh(r#"for path in /etc /var/lib /var/log; do
                 mkdir -p $path/postgresql; mount -t tmpfs -o mode=755,size=4g tmpfs $path/postgresql; chown postgres: $path/postgresql

@@ -1,13 +1,12 @@
-//! The pages whose blocks name no machine, typed on the same two machines: the French tutorial, and the swap with Heartbeat.
-//! Not here: the serial cable, which these machines lack.
+//! Runs the French tutorial and the migration from Heartbeat, without the serial link, which these machines lack.
 
 use super::{NAMES, Room, blocks, comes, log, typed};
 use std::path::Path;
 
-/// Nobody types these on a node, or they never end.
+/// Commands that are not meant for a node, or that never exit.
 const LEFT_OUT: [&str; 3] = ["make ", "stty ", "journalctl -f"];
 
-/// Its blocks with the names of these machines: kind and text.
+/// Returns the kind and text of each code block, with the host names replaced.
 fn page(name: &str) -> Vec<(String, String)> {
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name)).unwrap();
     let text =
@@ -16,7 +15,8 @@ fn page(name: &str) -> Vec<(String, String)> {
 }
 
 impl Room {
-    /// Writes a file, or types line by line. A warning of `check`, or a `status` before the other node is there, stops nobody.
+    /// Writes a file or runs commands. Warnings from `check`, and an unhealthy `status` before the peer is up, are
+    /// tolerated.
     fn enter(&self, machine: usize, (kind, text): &(String, String)) {
         if kind != "sh" {
             return std::fs::write(self.machines[machine].path(&format!("/etc/ha.d/{kind}")), text).unwrap();
@@ -75,7 +75,7 @@ fn from_heartbeat_and_back() {
             None,
         );
         [ha_cf, haresources, authkeys].into_iter().for_each(|file| room.enter(number, file));
-        // It belongs to resource-agents, and went with the directory.
+        // Restore this file of resource-agents, which was deleted with /etc/ha.d.
         std::fs::copy("/etc/ha.d/shellfuncs", room.machines[number].path("/etc/ha.d/shellfuncs")).unwrap();
         // Without a mailer Heartbeat starts nothing of that group.
         room.type_until(number, "sed -i 's/ MailTo::root//' /etc/ha.d/haresources", None);

@@ -1,5 +1,4 @@
-//! Every frame that passes the switch, and the serial line, kept for `systole decode` and for the report of a failed
-//! test. Not here: what the frames should be.
+//! Captures the frames on the switch, for `systole decode` and for the report of a failed test.
 
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with, sockopt};
@@ -17,11 +16,11 @@ use std::time::{Duration, SystemTime};
 use systole_sys::wait::{self, PollFd, PollFlags};
 use systole_wire::{Field, Keys, Value, decode_datagram};
 
-/// ETH_P_IP as the kernel wants it in a socket's protocol: incoming packets alone, after the bridge, so each once.
+/// ETH_P_IP. With this protocol a packet socket sees only incoming packets, so each is captured once.
 const IPV4: u16 = 0x0800;
 const QUEUE: usize = 8 * 1024 * 1024;
 
-/// One datagram of a medium.
+/// One captured datagram.
 #[derive(Debug, Clone)]
 pub struct Seen {
     pub at: SystemTime,
@@ -36,9 +35,9 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Captures on the switch, whose first process is `pid`, what goes to one of the `ports`.
+    /// Starts capturing UDP traffic to `ports` in the network namespace of the switch process `pid`.
     pub fn start(pid: u32, ports: &'static [u16]) -> Capture {
-        // A bridge hands itself what it forwards only while it listens to everything.
+        // A bridge sees the traffic that it forwards only in promiscuous mode.
         let lines = ["nsenter", "--net", "--target", &pid.to_string(), "ip", "link", "set", "br0", "promisc", "on"]
             .map(str::to_owned);
         assert!(Command::new(&lines[0]).args(&lines[1..]).status().unwrap().success());
@@ -58,7 +57,7 @@ impl Capture {
         self.seen.lock().unwrap().clone()
     }
 
-    /// The frames since `from`, one a line, beats that only beat left out.
+    /// Formats the frames since `from`, one per line.
     pub fn transcript(&self, keys: &Keys, from: SystemTime) -> String {
         let mut text = String::new();
         for seen in self.frames().iter().filter(|seen| seen.at >= from) {
@@ -73,7 +72,7 @@ impl Capture {
         text
     }
 
-    /// How long nothing but beats and acknowledgements has passed.
+    /// Returns the time since the last frame that was neither a heartbeat nor an acknowledgement.
     pub fn silent_since(&self, keys: &Keys) -> Duration {
         let told = |seen: &&Seen| {
             let frame = decode_datagram(&seen.bytes, keys).ok()?;
@@ -85,8 +84,8 @@ impl Capture {
         newest.elapsed().unwrap_or_default()
     }
 
-    /// Is a handover under way? It is over when the last word of each side about it was `done`; between that, slow scripts may
-    /// keep the wire silent for longer than anybody waits. (What one of them says may come by the serial line first.)
+    /// Returns true until each side's latest switchover message is `done`. Slow scripts can cause long pauses in
+    /// between. Each side is checked separately, because messages may arrive over the serial link first.
     pub fn hands_over(&self, keys: &Keys) -> bool {
         let seen = self.seen.lock().unwrap();
         let mut heard = BTreeSet::new();
@@ -103,7 +102,7 @@ impl Capture {
         false
     }
 
-    /// Writes one file a frame; gives their paths.
+    /// Writes each frame to its own file and returns the paths.
     pub fn write(&self, directory: &Path) -> Vec<String> {
         let mut paths = Vec::new();
         for (number, seen) in self.frames().iter().enumerate() {
@@ -136,7 +135,7 @@ fn line<'a>(fields: impl Iterator<Item = Field<'a>>) -> String {
     text
 }
 
-/// Hours to milliseconds, in the time zone of the logs of a machine that has none: UTC.
+/// Formats a time of day in UTC, like the logs of the lab machines.
 fn clock(at: SystemTime) -> String {
     let ms = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let (s, ms) = (ms / 1000, ms % 1000);
@@ -164,7 +163,7 @@ fn watch(socket: &OwnedFd, ports: &[u16], seen: &Mutex<Vec<Seen>>, ending: &Atom
     }
 }
 
-/// What an Ethernet frame carries over UDP to one of the ports.
+/// Returns the payload of an Ethernet frame if it is UDP to one of the ports.
 fn payload<'a>(frame: &'a [u8], ports: &[u16]) -> Option<&'a [u8]> {
     let ip = frame.get(14..)?;
     let header = usize::from(ip.first()? & 15) * 4;

@@ -1,4 +1,4 @@
-//! Unplanned losses: power, processes, all links at once; and ipfail, which makes a loss of the way out a planned move.
+//! Failures in a mixed pair: power, processes, partitions, and lost connectivity with ipfail.
 
 use super::files::Files;
 use super::member::Kind;
@@ -6,7 +6,7 @@ use super::pair::{Kinds, Pair, pair};
 use std::time::Instant;
 use systole_lab::Node;
 
-/// What the original says when a peer of either kind is gone or comes back.
+/// Heartbeat's expected warnings when a peer dies or returns.
 pub const CUT: &[&str] = &[
     "node alpha: is dead",
     "node beta: is dead",
@@ -15,7 +15,7 @@ pub const CUT: &[&str] = &[
     "Late heartbeat",
 ];
 
-/// What it says after a split. For some moments both do own everything, and it says so of every message that it hears then.
+/// Heartbeat's expected warnings after a split brain.
 const SPLIT: &[&str] = &[
     "returning after partition",
     "Deadtime value may be too small",
@@ -40,7 +40,7 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     if kinds.1 == Kind::Ours {
         // The failover did not wait for deadtime, whichever daemon ran there.
         pair.wait("the null-modem as the ground of the failover", |pair| {
-            pair.beta.log().contains("alpha has no power: its end of /dev/ttyS0 went dead")
+            pair.beta.log().contains("alpha has lost power: the signal on /dev/ttyS0 dropped")
         });
     }
     pair.settled("beta");
@@ -60,17 +60,17 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     pair.done(CUT);
 }
 
-/// Power cut of the owner; its group goes home with it.
+/// The active node loses power, and the group fails back when it returns.
 pub fn power_cut(kinds: Kinds) {
     power(kinds, "on", "alpha");
 }
 
-/// Power cut of the owner; its group stays where it went.
+/// The active node loses power, and the group does not fail back.
 pub fn power_cut_without_failback(kinds: Kinds) {
     power(kinds, "off", "beta");
 }
 
-/// Power cut of the one that serves nothing.
+/// The standby loses power.
 pub fn power_cut_of_the_idle_one(kinds: Kinds) {
     let mut pair = pair(kinds, &Files::default());
     pair.up();
@@ -87,9 +87,9 @@ pub fn power_cut_of_the_idle_one(kinds: Kinds) {
     pair.done(CUT);
 }
 
-/// All processes of the owner killed at once, so nobody is left to release. An original leaves its address up: an
-/// original takes it all the same, and ours sees that it still answers and serves, and leaves it. Ours leaves it to the
-/// kernel, which takes it away. When the killed one is started again, one holds it, at home.
+/// All daemon processes of the active node are killed at once. A killed Heartbeat leaves its address up: a Heartbeat
+/// peer takes over anyway, while a Systole peer sees that it still answers and waits. The address of a killed Systole
+/// expires. After a restart, only the home node runs the group.
 pub fn killed(kinds: Kinds) {
     let mut pair = pair(kinds, &Files::default());
     pair.up();
@@ -110,11 +110,11 @@ pub fn killed(kinds: Kinds) {
     pair.calm();
     pair.settled("alpha");
     pair.wait("no Apache on beta", |pair| pair.beta.apache().is_empty());
-    // The init script of the original says of what still runs that it should not.
+    // Heartbeat's init script complains about resources that are still running.
     pair.done(&[CUT, &["CRITICAL: "]].concat());
 }
 
-/// All links cut, both serve, all links back: an original restarts itself and ours serves on, and takes what it drops.
+/// A partition causes a split brain and then heals. Heartbeat restarts itself, while Systole stays active.
 pub fn partition(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
     pair.up();
@@ -147,8 +147,8 @@ pub fn partition(kinds: Kinds) {
     pair.done(&[CUT, SPLIT].concat());
 }
 
-/// Beta does not hear alpha for a while, and takes what alpha has all the time and never misses. In legacy mode nobody asks for
-/// anything then: beta lets go, and says so.
+/// A one-way failure makes beta take over without alpha noticing. With `auto_failback legacy` nobody requests the group
+/// back, so beta must release it by itself.
 pub fn unnoticed(kinds: Kinds) {
     let more = "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\n#@ probe off\n";
     let mut pair = pair(kinds, &Files { auto_failback: "legacy", more, ..Files::default() });
@@ -164,14 +164,14 @@ pub fn unnoticed(kinds: Kinds) {
     pair.done(&[CUT, SPLIT].concat());
 }
 
-/// The service card of the owner loses its plug while the serial line beats on: the one that reaches fewer ping nodes
-/// gives up, the original by its ipfail. Ours does so for the carrier alone.
+/// The active node's network cable is pulled while the serial link works. With ipfail, Heartbeat gives up because it
+/// reaches fewer ping nodes; Systole does so because of the lost carrier.
 pub fn ipfail(kinds: Kinds) {
     lost_way(kinds, Node::unplug, Node::plug);
 }
 
-/// The same with the light of the card still on, as when a switch further on is dead: only pings tell. Two of ours show
-/// it and do not move for it.
+/// Like [`ipfail`], but the carrier stays up, so only pings reveal the fault. Two Systole nodes report it without
+/// moving the group.
 pub fn ipfail_with_carrier(kinds: Kinds) {
     if kinds != (Kind::Ours, Kind::Ours) {
         return lost_way(kinds, |owner| owner.silence(true), |owner| owner.silence(false));
@@ -185,13 +185,13 @@ pub fn ipfail_with_carrier(kinds: Kinds) {
     pair.calm();
     pair.alpha.node.silence(false).unwrap();
     pair.wait("alpha to reach it again", |pair| pair.alpha.sees(PING) == "ping");
-    // Nothing would have brought it back, with auto_failback off.
+    // With `auto_failback off`, this shows that the group never moved.
     pair.settled("alpha");
     pair.never_two(from);
     pair.done(CUT);
 }
 
-/// Something done to a machine, and when.
+/// An action on a machine, which returns when it happened.
 type Step = fn(&mut Node) -> anyhow::Result<Instant>;
 
 /// The host outside the cluster that is pinged.

@@ -1,5 +1,4 @@
-//! The three files of a pair, the same on both machines.
-//! Not here: what runs with them.
+//! The configuration of a mixed pair, which is the same on both nodes.
 
 use crate::pair::write;
 use systole_lab::Node;
@@ -8,12 +7,12 @@ use systole_wire::{Keys, Method};
 pub const ONE_GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 pub const TWO_GROUPS: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\nbeta IPaddr2::192.168.1.237/24/eth0:1\n";
 
-/// The media of the tutorial.
+/// The links of the tutorial.
 pub const BCAST_SERIAL: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 const SECRET: &str = "a-secret-of-the-test";
 
-/// What the three files say beyond what all pairs have.
+/// The settings that differ between scenarios.
 #[derive(Debug, Clone)]
 pub struct Files {
     pub media: &'static str,
@@ -37,7 +36,7 @@ impl Default for Files {
 }
 
 impl Files {
-    /// Writes them to the machine's /etc/ha.d.
+    /// Writes the configuration to the node's /etc/ha.d.
     pub fn write(&self, node: &Node) {
         let Files { media, auto_failback, more, .. } = self;
         let ha_cf = format!(
@@ -50,7 +49,7 @@ impl Files {
         write(node, "authkeys", &format!("auth 1\n1 {} {secret}\n", self.method), 0o600);
     }
 
-    /// What the frames are signed with.
+    /// Returns the keys that sign the frames.
     pub fn keys(&self) -> Keys {
         let (method, secret) = match self.method {
             "crc" => (Method::Crc, Vec::new()),

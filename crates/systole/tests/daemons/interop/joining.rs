@@ -1,16 +1,16 @@
-//! They meet: both active, all links up, the tools answer, nothing is complained of; and who serves then.
+//! Forming a mixed pair: both nodes become active, all links come up, and the tools work.
 
 use super::files::Files;
 use super::member::{Kind, Member};
 use super::pair::{Kinds, Pair, pair};
 use std::time::{Duration, Instant};
 
-/// Both see each other on every medium, and alpha serves undisturbed.
+/// The nodes see each other on every link, and alpha runs the group.
 pub fn meet(kinds: Kinds) {
     join(kinds, &Files::default(), &["eth0", "/dev/ttyS0"]);
 }
 
-/// The same over any media, with one planned move at the end.
+/// Like [`meet`], with the given links. Ends with one switchover.
 pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
     let mut pair = pair(kinds, files);
     let began = Instant::now();
@@ -23,7 +23,7 @@ pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
     let from = Instant::now();
     for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         answers(member, other, links);
-        // Its own half, also where that is empty.
+        // Heartbeat reports `local` even if no group has it as its home node.
         pair.wait(&format!("{} to hold its half", member.name()), |_| {
             member.holds().is_none_or(|held| held == "local")
         });
@@ -37,7 +37,7 @@ pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
     pair.done(&[]);
 }
 
-/// `systole diff` beside a Heartbeat, which knows no such question: it is passed over, and nobody complains or moves.
+/// Heartbeat ignores the request of `systole diff`, without a warning or a move.
 pub fn compared(kinds: Kinds) {
     let mut pair = pair(kinds, &Files::default());
     pair.up();
@@ -54,7 +54,7 @@ pub fn compared(kinds: Kinds) {
     pair.done(&[]);
 }
 
-/// All questions of `cl_status`, where the original is asked.
+/// Checks the answers of Heartbeat's `cl_status`.
 fn answers(member: &Member, other: &str, links: &[&str]) {
     if member.kind == Kind::Ours {
         return;
@@ -68,8 +68,7 @@ fn answers(member: &Member, other: &str, links: &[&str]) {
     assert!(nodes.contains("alpha") && nodes.contains("beta"), "{nodes}");
 }
 
-/// It goes on so: after hundreds of beats, when a peer that does not acknowledge would have frozen the original's
-/// tools, they still answer.
+/// Heartbeat's tools still respond after hundreds of heartbeats. They freeze if the peer sends no acknowledgements.
 pub fn stay(kinds: Kinds) {
     let fast = Files { more: "keepalive 100ms\nwarntime 2\ndeadtime 4\ninitdead 10\n", ..Files::default() };
     let mut pair = pair(kinds, &fast);
@@ -77,7 +76,7 @@ pub fn stay(kinds: Kinds) {
     let from = Instant::now();
     let frames = |pair: &Pair| pair.capture.frames().len();
     let start = frames(&pair);
-    // Frames of both: more than 500 of each, which is all the original keeps.
+    // Wait for more than 500 frames from each node, which is the size of Heartbeat's queue.
     pair.wait("1,200 frames", |pair| frames(pair) > start + 1200);
     for (member, other) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         assert_eq!(member.sees(other), "active", "{}", pair.logs());
@@ -87,7 +86,7 @@ pub fn stay(kinds: Kinds) {
     pair.done(&[]);
 }
 
-/// One starts alone and serves after initdead, whichever it is; the other comes later and changes nothing.
+/// Either node starts the group alone after initdead, and keeps it when the peer joins.
 pub fn alone(kinds: Kinds) {
     for (first, second) in [("alpha", "beta"), ("beta", "alpha")] {
         let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });

@@ -1,4 +1,4 @@
-//! Every medium with every way of signing: they meet, and the group moves once.
+//! Forms a pair and switches over once, for each combination of link type and signature method.
 
 use super::files::{BCAST_SERIAL, Files};
 use super::joining::join;

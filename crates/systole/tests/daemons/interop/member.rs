@@ -1,5 +1,4 @@
-//! One node of the pair: a lab machine with the original or with ours on it, and the same questions to both.
-//! Not here: the pair, and what is expected of it.
+//! One node of a mixed pair, with a common interface for Heartbeat and Systole.
 
 use crate::pair::wraps;
 use rustix::process::Signal;
@@ -14,7 +13,7 @@ pub enum Kind {
 
 pub struct Member {
     pub kind: Kind,
-    /// For each start the number of lines that the log had then, and which daemon it was.
+    /// For each start, the length of the log at that time and the daemon that was started.
     starts: Vec<(usize, Kind)>,
     inner: crate::pair::Member,
 }
@@ -27,7 +26,7 @@ impl Logs for Member {
 }
 
 impl Member {
-    /// Both kinds find the same files on its disk.
+    /// Creates a node on which either daemon can run.
     pub fn new(kind: Kind, node: Node) -> Member {
         Original::install(&node).unwrap();
         Member { kind, starts: Vec::new(), inner: crate::pair::Member::new(node) }
@@ -45,7 +44,7 @@ impl Member {
         }
     }
 
-    /// A clean stop, to its end.
+    /// Stops the daemon cleanly and waits for it.
     pub fn stop(&mut self) {
         match self.kind {
             Kind::Original => self.original().stop().unwrap(),
@@ -53,7 +52,7 @@ impl Member {
         }
     }
 
-    /// Every process of the daemon killed at once; what it has started runs on where nobody is left to stop it.
+    /// Kills all daemon processes at once, leaving the services running.
     pub fn kill(&mut self) {
         let pids = match self.kind {
             Kind::Original => self.original().pids().unwrap(),
@@ -62,7 +61,7 @@ impl Member {
         assert!(signal(&pids, Signal::KILL), "nothing to kill on {}", self.name());
     }
 
-    /// The state of `other` as this node's own tool tells it: `active`, `dead`...; empty while no daemon answers.
+    /// Returns the state of `other` as this node reports it, or an empty string if the daemon does not respond.
     pub fn sees(&self, other: &str) -> String {
         match self.kind {
             Kind::Original => self.original().cl_status(&["nodestatus", other]).unwrap().out.trim().to_owned(),
@@ -73,7 +72,7 @@ impl Member {
         }
     }
 
-    /// Does this node hear `other` on `link`, as its own tool tells?
+    /// Returns true if this node reports the link to `other` as up.
     pub fn link_up(&self, other: &str, link: &str) -> bool {
         match self.kind {
             Kind::Original => self.original().cl_status(&["hblinkstatus", other, link]).unwrap().out.trim() == "up",
@@ -81,7 +80,7 @@ impl Member {
         }
     }
 
-    /// What the original has complained of here; what ours writes into the same log is for others to judge.
+    /// Returns Heartbeat's warnings, excluding lines that Systole wrote to the same log.
     pub fn complaints(&self) -> Vec<String> {
         let log = self.original().log();
         let of = |number: usize| self.starts.iter().rev().find(|(first, _)| *first <= number).map(|(_, kind)| *kind);
@@ -89,17 +88,17 @@ impl Member {
         Original::complaints(lines.map(|(_, line)| line))
     }
 
-    /// What the original's `cl_status rscstatus` says; nothing of ours, which has groups and not halves.
+    /// Returns the output of Heartbeat's `cl_status rscstatus`, or `None` on a Systole node.
     pub fn holds(&self) -> Option<String> {
         (self.kind == Kind::Original).then(|| self.original().cl_status(&["rscstatus"]).unwrap().out.trim().to_owned())
     }
 
-    /// `hb_standby WORD`, or ours. Done is not what its return means.
+    /// Requests a switchover to the peer. With Heartbeat, this returns before it has finished.
     pub fn standby(&self, which: &str) {
         self.move_groups("standby", which);
     }
 
-    /// `hb_takeover WORD`, or ours.
+    /// Requests a switchover to this node.
     pub fn takeover(&self, which: &str) {
         self.move_groups("takeover", which);
     }
@@ -115,7 +114,7 @@ impl Member {
         }
     }
 
-    /// What both kinds have logged on this machine, what went past the log first.
+    /// Returns Systole's standard output, followed by the shared log file.
     pub fn log(&self) -> String {
         let (name, original) = (self.name(), self.original().log());
         format!("--- {name}, systoled\n{}\n--- {name}, ha-log\n{original}\n", self.said())

@@ -1,14 +1,14 @@
-//! Planned moves: standby and takeover with all four words from either side, clean stops, two groups with two homes.
+//! Switchovers in a mixed pair: standby and takeover with every selector, clean stops, and two groups.
 
 use super::files::{Files, TWO_GROUPS};
 use super::member::{Kind, Member};
 use super::pair::{Kinds, Pair, pair};
 use std::time::Instant;
 
-/// Where, what, which word, and who has the group then.
+/// The node that runs a command, the command, its selector, and the node that is active afterwards.
 type Step = (&'static str, fn(&Member, &str), &'static str, &'static str);
 
-/// Each word once from each side where it has something to move; what it says is said from where it is typed.
+/// Uses each selector from both sides. Selectors are relative to the node that runs the command.
 pub fn words(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
     let from = Instant::now();
@@ -35,7 +35,7 @@ pub fn words(kinds: Kinds) {
     pair.done(&[]);
 }
 
-/// The owner leaves, and comes back to take its group home.
+/// The active node shuts down and returns, and the group fails back.
 pub fn leave_and_return(kinds: Kinds) {
     let mut pair = pair(kinds, &Files::default());
     pair.up();
@@ -51,7 +51,7 @@ pub fn leave_and_return(kinds: Kinds) {
     pair.done(LEFT);
 }
 
-/// The owner leaves and comes back to find that its group stays where it is.
+/// The active node shuts down and returns, and the group does not fail back.
 pub fn leave_and_stay_away(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
     pair.up();
@@ -68,7 +68,7 @@ pub fn leave_and_stay_away(kinds: Kinds) {
     pair.done(LEFT);
 }
 
-/// The other one leaves and comes back: the owner serves on.
+/// The standby shuts down and returns without disturbing the active node.
 pub fn the_idle_one_leaves(kinds: Kinds) {
     for auto_failback in ["on", "off"] {
         let mut pair = pair(kinds, &Files { auto_failback, ..Files::default() });
@@ -86,7 +86,7 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
     }
 }
 
-/// What the original says when a peer of either kind has left in good order.
+/// Heartbeat's expected warnings after its peer shuts down cleanly.
 pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
 fn handed_over(pair: &mut Pair) {
@@ -101,13 +101,13 @@ pub fn switchover_by_stop(pair: &mut Pair) {
     let (from, known) = (Instant::now(), pair.beta.original().log().len());
     pair.alpha.stop();
     pair.page("beta", from);
-    // By the order in its log, not by the outage: the original's scripts take longer than deadtime on a busy machine.
+    // Check the order in the log, not the outage: Heartbeat's scripts can take longer than deadtime on a busy machine.
     let said = pair.beta.original().log().split_off(known);
     let before = said.split_once("Received shutdown notice from 'alpha'").map(|(before, _)| before);
     assert!(before.is_some_and(|said| !said.contains("is dead")), "a stop looks like a death: {}", pair.logs());
 }
 
-/// Two groups, each with a home of its own: together, apart, and after the loss of either machine.
+/// Moves two groups with different home nodes, and stops one node.
 pub fn two_groups(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { haresources: TWO_GROUPS, ..Files::default() });
     let from = Instant::now();
@@ -139,7 +139,7 @@ pub fn two_groups(kinds: Kinds) {
     pair.done(LEFT);
 }
 
-/// The same with a power cut of each machine.
+/// Cuts the power of each node in a pair with two groups.
 pub fn two_groups_without_power(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { haresources: TWO_GROUPS, ..Files::default() });
     let from = Instant::now();
@@ -161,7 +161,7 @@ pub fn two_groups_without_power(kinds: Kinds) {
     pair.done(super::failures::CUT);
 }
 
-/// No half, no standby: each asks for its own group by name when it comes, and gets it.
+/// With `auto_failback legacy`, a returning node requests its own group by name.
 pub fn legacy(kinds: Kinds) {
     let mut pair = pair(kinds, &Files { auto_failback: "legacy", ..Files::default() });
     pair.up();

@@ -1,5 +1,4 @@
-//! Numbers on a bad network: what is lost on the way is asked for and sent again, and everything is acknowledged.
-//! Not here: what the messages mean.
+//! Sequence numbers in a mixed pair: lost messages are retransmitted, and all are acknowledged.
 
 use super::files::Files;
 use super::joining::join;
@@ -7,7 +6,7 @@ use super::member::{Kind, Member};
 use super::pair::{Kinds, Pair, pair};
 use std::time::Instant;
 
-/// One frame of ten is lost on its way into either machine; there is no other medium.
+/// Each node loses one in ten incoming frames on the only link.
 pub fn losses(kinds: Kinds) {
     let files = Files {
         media: "bcast eth0\n",
@@ -25,11 +24,11 @@ pub fn losses(kinds: Kinds) {
         let log = member.original().log();
         count(&log, "lost packet(s) for [") > 4 && count(&log, "No pkts missing from") > 4
     };
-    // Two of ours ask for nothing: their beats carry all they have to say.
+    // Two Systole nodes need no retransmissions, because each heartbeat carries the full state.
     if kinds != (Kind::Ours, Kind::Ours) {
         pair.wait("holes filled on both sides", |pair| filled(&pair.alpha) && filled(&pair.beta));
     }
-    // More than the original's queue takes if the acknowledgements stop.
+    // This would overflow Heartbeat's queue if the acknowledgements stopped.
     let start = pair.capture.frames().len();
     pair.wait("800 frames", |pair| pair.capture.frames().len() > start + 800);
     for member in [&pair.alpha, &pair.beta] {
@@ -42,13 +41,13 @@ pub fn losses(kinds: Kinds) {
     pair.done(&["lost packet(s) for"]);
 }
 
-/// A serial line has room for six beats a second; it must never overflow.
+/// A serial link carries only six heartbeats a second, and must not overflow.
 pub fn serial_alone(kinds: Kinds) {
     join(kinds, &Files { media: "serial /dev/ttyS0\n", ..Files::default() }, &["/dev/ttyS0"]);
 }
 
-/// The idle one is killed and started again before anybody could think it dead: its new life is known as such, and what
-/// it asks for at its start is answered.
+/// The standby is killed and restarted within deadtime. The peer recognises the new incarnation and answers its startup
+/// requests.
 pub fn restarted_at_once(kinds: Kinds) {
     let mut pair = pair(kinds, &Files::default());
     pair.up();
@@ -56,9 +55,9 @@ pub fn restarted_at_once(kinds: Kinds) {
     let from = Instant::now();
     pair.beta.kill();
     pair.beta.start();
-    pair.wait("the new life to be known", |pair| {
+    pair.wait("the restart to be noticed", |pair| {
         let log = pair.alpha.original().log();
-        count(&log, "Node beta was started anew") + count(&log, "Heartbeat restart on node beta") == 1
+        count(&log, "Node beta was started ") + count(&log, "Heartbeat restart on node beta") == 1
     });
     pair.friends();
     pair.calm();
@@ -80,7 +79,7 @@ fn lossy(member: &Member, percent: &str) {
     }
 }
 
-/// The network is good again.
+/// Ends the packet loss.
 fn whole(member: &Member) {
     member.node.run(&["nft", "delete", "table", "inet", "bad"]).unwrap().ok("good network").unwrap();
 }

@@ -1,5 +1,4 @@
-//! The pair with the original or with ours on each machine, a second address, and a capture of all frames.
-//! Not here: any scenario.
+//! A pair that runs Heartbeat or Systole on each node, with a second service address and a capture of all frames.
 
 use super::capture::Capture;
 use super::files::Files;
@@ -12,9 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use systole_lab::{Holders, Original, Turn, last_lines};
 
-/// Of the second group, where there is one.
+/// The service address of the second group.
 pub const SECOND: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
-/// How long a test waits for what must come before it gives up.
+/// The timeout for expected events.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// Which daemon runs on alpha and which on beta.
@@ -46,7 +45,7 @@ pub fn pair(kinds: Kinds, files: &Files) -> Pair {
     Pair { second, capture, inner, files: files.clone(), began: SystemTime::now(), forgiven: Vec::new() }
 }
 
-/// A failed test shows the last frames, and where all frames and logs are kept.
+/// On failure, prints the last frames and the path of the full frames and logs.
 impl Drop for Pair {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -60,7 +59,7 @@ impl Drop for Pair {
 }
 
 impl Pair {
-    /// Both daemons, each other's friend, and the page of alpha.
+    /// Starts both daemons and waits until alpha serves.
     pub fn up(&mut self) {
         self.alpha.start();
         self.beta.start();
@@ -83,12 +82,12 @@ impl Pair {
         if name == "alpha" { &mut self.alpha } else { &mut self.beta }
     }
 
-    /// From now on the switch loses every frame whose dice, of 100 sides, say so, as `< 2`.
+    /// Makes the switch drop each frame whose random number from 0 to 99 matches `dice`, such as `< 2`.
     pub fn lose(&self, dice: &str) {
         self.drop_frames(&format!("numgen random mod 100 {dice}"));
     }
 
-    /// From now on the switch loses those frames, and no others.
+    /// Makes the switch drop exactly the frames that match this nftables expression.
     pub fn drop_frames(&self, which: &str) {
         let rules = format!(
             "table bridge loss\ndelete table bridge loss\ntable bridge loss {{\nchain forward {{\n\
@@ -97,13 +96,13 @@ impl Pair {
         self.lab.on_switch(&["nft", &rules]).unwrap().ok("nft").unwrap();
     }
 
-    /// Waits until `condition` holds; a failure shows what was said.
+    /// Waits until `condition` holds, and prints the logs on a timeout.
     pub fn wait(&self, what: &str, mut condition: impl FnMut(&Pair) -> bool) {
         self.inner.wait(what, |_| Ok(condition(self)));
     }
 
-    /// Waits until nothing but beats has passed for two seconds: an original refuses every move while another is not
-    /// over on both sides, and only its silence tells that it is.
+    /// Waits until only heartbeats have been sent for two seconds. Heartbeat refuses a move until the previous one has
+    /// finished on both nodes, and gives no other sign of that.
     pub fn calm(&self) {
         let keys = self.files.keys();
         self.wait("nothing but beats for two seconds", |pair| {
@@ -116,7 +115,7 @@ impl Pair {
         self.wait(&format!("the second group at {who} alone"), |pair| pair.second.now().unwrap() == [who]);
     }
 
-    /// Since `from` only `who` has answered and held the address, and neither its address nor its Apache was set up again.
+    /// Asserts that only `who` has served since `from`, without its address or Apache being restarted.
     pub fn undisturbed(&self, who: &str, from: Instant) {
         self.inner.undisturbed(who, from);
         self.never_two(from);
@@ -135,8 +134,8 @@ impl Pair {
         }
     }
 
-    /// Exception: an original sends some frames in inverted order, and another one misses them for a moment. To be
-    /// called before two originals become something else, and before anything becomes two originals.
+    /// Tolerates lost-packet warnings between two Heartbeats, which send some frames out of order. Call this before the
+    /// pair changes to or from two Heartbeats.
     pub fn forgive_inverted(&mut self) {
         let lost = |member: &Member| member.complaints().into_iter().filter(|line| line.contains("lost packet(s) for"));
         let lost: Vec<String> = lost(&self.alpha).chain(lost(&self.beta)).collect();
@@ -147,19 +146,18 @@ impl Pair {
         }
     }
 
-    /// What holds at the end of every scenario: the originals have complained of nothing but what `expected` names, and
-    /// all that was captured can be decoded without a single reject.
+    /// Ends a scenario: asserts that Heartbeat logged only `expected` warnings, and that every captured frame decodes.
     pub fn done(mut self, expected: &[&str]) {
         if self.alpha.kind == Kind::Original && self.beta.kind == Kind::Original {
             self.forgive_inverted();
         }
         let all = [&self.alpha, &self.beta].map(Member::complaints);
-        // A node came back while the original's own takeover was still running its scripts; it says so of any node.
+        // Heartbeat logs this whenever a peer returns while its takeover scripts are still running.
         let expected = [expected, &["T_STARTING received during takeover"]].concat();
         let known = |line: &String| self.forgiven.contains(line) || expected.iter().any(|known| line.contains(known));
         let complaints: Vec<&String> = all.iter().flatten().filter(|line| !known(line)).collect();
         assert!(complaints.is_empty(), "complaints of the original: {complaints:#?}\n{}", self.logs());
-        // On a serial line a power cut leaves half a frame; a datagram is whole or not there.
+        // Check only the network, because a power failure can truncate a frame on the serial link.
         for member in [&self.alpha, &self.beta] {
             let log = member.original().log();
             let refused: Vec<&str> = log.lines().filter(|l| l.contains("eth0: ") && l.contains("refused")).collect();

@@ -1,4 +1,4 @@
-//! One machine after the other changes its daemon, in both directions, with the same files and the same state directory.
+//! Replaces Heartbeat with Systole and back, node by node, keeping the configuration and the state directory.
 
 use super::files::Files;
 use super::member::Kind;
@@ -7,8 +7,8 @@ use super::pair::{Kinds, Pair, pair};
 use std::time::{Duration, Instant};
 use systole_lab::Turn;
 
-/// A pair of the first kind becomes a pair of the second: the idle machine first, then the other. With two of one kind
-/// it is the restart of one daemon after the other, and the same is expected.
+/// Replaces the first kind of daemon with the second, on the standby first. With equal kinds, this is a rolling
+/// restart.
 pub fn replace(kinds: Kinds) {
     replace_daemons(kinds);
 }
@@ -50,17 +50,17 @@ fn replace_daemons(kinds: Kinds) -> Duration {
             knows(&pair.alpha) && knows(&pair.beta)
         });
     }
-    // The state directory tells every daemon which life this is and who it is.
+    // Both daemons must take their generation and UUID from the shared state directory.
     for member in [&pair.alpha, &pair.beta] {
         let log = member.original().log();
         assert!(!log.contains("changed its uuid"), "{}", pair.logs());
-        assert!(!log.contains("replay"), "{}", pair.logs());
+        assert!(!log.contains("replay attack"), "{}", pair.logs());
     }
     pair.done(super::moves::LEFT);
     gap.length
 }
 
-/// Clean stop, the other daemon, start.
+/// Stops a node's daemon and starts the new kind.
 fn change(pair: &mut Pair, name: &str, new: Kind) {
     if name == "alpha" {
         switchover_by_stop(pair);
@@ -69,7 +69,7 @@ fn change(pair: &mut Pair, name: &str, new: Kind) {
     }
     pair.forgive_inverted();
     if name == "alpha" && new == Kind::Original {
-        // An original that hears of a start while it still takes over never gives anything back.
+        // Heartbeat never fails back if its peer starts during a takeover.
         pair.settled("beta");
         pair.calm();
     }

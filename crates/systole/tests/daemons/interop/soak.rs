@@ -1,12 +1,11 @@
-//! A mixed pair for a long time on a bad network: nothing may happen.
-//! How long: `SYSTOLE_SOAK_SECONDS`, half an hour without it.
+//! Runs a mixed pair on a lossy network for `SYSTOLE_SOAK_SECONDS` (default: half an hour). No failover may occur.
 
 use super::files::Files;
 use super::member::{Kind, Member};
 use super::pair::{Kinds, Pair, pair};
 use std::time::{Duration, Instant};
 
-/// At keepalive 200 ms with 2 % of all frames on the switch lost and a serial line that loses none.
+/// Uses a keepalive of 200 ms, 2 % packet loss on the switch, and a lossless serial link.
 pub fn soak(kinds: Kinds) {
     let files = Files {
         more: "keepalive 200ms\nwarntime 2\ndeadtime 4\ninitdead 10\nbaud 115200\n",
@@ -31,7 +30,7 @@ pub fn soak(kinds: Kinds) {
     pair.done(&["lost packet(s) for", "Late heartbeat"]);
 }
 
-/// `owner` keeps what it has for `long`, and both keep answering.
+/// Asserts that `owner` stays active for `long`, and that both daemons keep responding.
 fn rest(pair: &Pair, owner: &str, long: Duration) {
     let from = Instant::now();
     let mut looked = Instant::now();

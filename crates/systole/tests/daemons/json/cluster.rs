@@ -1,5 +1,4 @@
-//! A lab pair that runs the program under test with JSON logs, and takes samples of its outputs once they show a given state.
-//! Not here: the scenarios (daemon.rs).
+//! A lab pair with JSON logs, which samples the program's outputs once they show a given state.
 
 use super::shape::flatten;
 use super::{Outputs, parse, program};
@@ -13,7 +12,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 use systole_lab::{Machine, Pair, Side, Stop, Turn, Wiring};
 
-/// Limits a hang, and nothing else.
+/// Generous, because it only guards against hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The HTTP server on the client. `/hook` accepts notifications, `/state` is a power switch that is on, and the rest fails.
 pub const SERVER: &str = "http://192.168.1.100:8080";

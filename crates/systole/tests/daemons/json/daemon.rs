@@ -1,6 +1,5 @@
-//! Scenarios with real daemons. The first samples every output whole; the others add the parts that only a feature or a
-//! failure shows. The conditions of a sample must fix every part of it that could depend on timing.
-//! Not here: commands that need no daemon (offline.rs).
+//! Scenarios with real daemons. The first samples every output in full; the others add parts that only appear with a
+//! feature or a failure. A sample's conditions must pin down everything in it that could depend on timing.
 
 use super::cluster::{Cluster, SERVER, json_lines, start};
 use super::parse;

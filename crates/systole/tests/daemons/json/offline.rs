@@ -1,5 +1,4 @@
 //! Scenarios for the commands that need no daemon: `check`, `decode`, `plan` and `rehearse`.
-//! Not here: commands that ask a daemon (daemon.rs).
 
 use super::cluster::AUTHKEYS;
 use super::{Outputs, parse, program, stdout};

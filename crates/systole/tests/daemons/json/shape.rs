@@ -1,5 +1,4 @@
-//! The shape of a JSON output: its key paths with their types, its text form, and what counts as an incompatible change.
-//! Not here: the files (store.rs).
+//! The shape of a JSON output: its key paths and types, their text form, and the detection of incompatible changes.
 
 mod tests;
 

@@ -1,5 +1,4 @@
-//! The recorded shapes on disk: `VERSION/OUTPUT.SCENARIO.txt`, with the version that the recorded program prints.
-//! Not here: the content of a file (shape.rs).
+//! Stores recorded shapes as `VERSION/OUTPUT.SCENARIO.txt`, using the version that the recorded program prints.
 
 use super::shape::{Sample, Shape};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Accidents of administration under real daemons: each ends with every committed row at the service address.
+//! Operator mistakes under real daemons. After each, every committed row must be available at the service address.
 
 use super::super::Room;
 use super::recipes::{installed, set_up};
@@ -24,7 +24,7 @@ impl Node<'_> {
         self.sh("systole cleanup; rm -rf $DATA.aside-*");
         let status = self.until("systole status", "");
         assert!(!status.contains(cause), "{status}");
-        self.peer().until("systole status", "last change: ");
+        self.peer().until("systole status --verbose", "last change: ");
     }
 }
 

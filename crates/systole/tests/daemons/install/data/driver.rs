@@ -12,7 +12,7 @@ use systole_lab::{Lab, Stop};
 
 const SCRIPT: &str = include_str!("../../../../../../packaging/resource.d/postgresql-replica");
 
-/// Plays a story on two plain clusters of that version.
+/// Runs a test on two unconfigured clusters of that version.
 fn with_version(version: u32, story: impl FnOnce(Node<'_>, Node<'_>)) {
     let files = [
         ("/etc/systemd/system/postgresql@.service.d/test.conf", ALONE),
@@ -37,7 +37,7 @@ fn with_clusters(story: impl FnOnce(Node<'_>, Node<'_>)) {
     with_version(debian_version(), story);
 }
 
-/// Plays a story on a pair in sync, whose primary is alpha.
+/// Runs a test on a pair that is in sync, with alpha as the primary.
 fn with_pair(story: impl FnOnce(Node<'_>, Node<'_>)) {
     with_clusters(|alpha, beta| {
         pair(alpha, beta);
@@ -75,7 +75,7 @@ impl Node<'_> {
         self.reports("\ncomplete");
     }
 
-    /// Returns the steps.
+    /// Rejoins as the replica, and returns the driver's output.
     #[track_caller]
     fn rejoins(self) -> String {
         let steps = self.sh("driver rejoin");

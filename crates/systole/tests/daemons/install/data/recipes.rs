@@ -1,4 +1,4 @@
-//! docs/postgresql.md, typed word by word under real daemons, and a pair that an earlier release has set up.
+//! Runs the commands of docs/postgresql.md under real daemons, and upgrades a pair that an earlier release set up.
 
 use super::super::{Block, Room, blocks};
 use super::{Node, create_clusters, debian_version};
@@ -39,7 +39,7 @@ pub(super) fn installed(room: &Room, version: u32) -> [Node<'_>; 2] {
     nodes
 }
 
-/// Types the steps of the setup. Only with `manual_timers` does the test depend on a machine that keeps the default profile's pace.
+/// Runs the setup steps. Unless `manual_timers` is set, the timeouts are relaxed for a busy test machine.
 pub(super) fn set_up(room: &Room, nodes: [Node<'_>; 2], manual_timers: bool) {
     let steps = recipe("Set up", nodes[0].version);
     room.type_blocks(&steps[..1]);
@@ -58,7 +58,7 @@ fn relax_timers(nodes: [Node<'_>; 2]) {
 }
 
 impl Node<'_> {
-    /// Adds a row at the service address, as soon as that can be done. Then these are all rows.
+    /// Inserts a row through the service address as soon as possible, then checks the whole table.
     #[track_caller]
     pub(super) fn has_all(self, new: &str, all: &str) {
         let sql = format!("-c \"INSERT INTO orders SELECT '{new}' EXCEPT TABLE orders\" -c 'TABLE orders ORDER BY 1'");

@@ -101,7 +101,7 @@ fn changed_limits(alpha: Node<'_>, beta: Node<'_>) {
     if beta.version > 13 {
         beta.reports("blocker: max_connections is 100 on the replica and 200");
     } else {
-        beta.until("! driver fit", "does not run");
+        beta.until("! driver fit", "PostgreSQL is down");
         beta.rejoins();
     }
     alpha.insert("raised");

@@ -26,7 +26,7 @@ fn setup_names_what_it_cannot_handle_and_changes_nothing() {
             ("chown root $DATA/..", "cannot write to", "chown postgres $DATA/.."),
             (
                 "sed -i 's/^include_dir/#&/' $ETC/postgresql.conf",
-                "is not read",
+                "PostgreSQL does not read",
                 "sed -i 's/^#include_dir/include_dir/' $ETC/postgresql.conf",
             ),
             ("echo nonsense >>$ETC/pg_hba.conf", "pg_hba.conf:", "sed -i '$d' $ETC/pg_hba.conf"),

@@ -26,7 +26,7 @@ fn differences_are_reported(alpha: Node<'_>, beta: Node<'_>) {
 
     alpha.sql(r#"CREATE DATABASE "o'shop" TEMPLATE template0 ENCODING utf8 LOCALE 'xx_XX.utf8'"#);
     let in_shop = |sql: &str| alpha.sh(&format!(r#"PGDATABASE="o'shop" sql '{sql}'"#));
-    beta.until("driver check", "database o'shop does not open: database locale is incompatible");
+    beta.until("driver check", "cannot open database o'shop: database locale is incompatible");
     beta.sh(&format!("{LOCALE}; systemctl restart $UNIT"));
     has_no_finding(beta);
 
