@@ -1,12 +1,11 @@
-//! The names of Heartbeat's tools on a real pair: outputs and exit statuses while the daemon runs, is down, stands
-//! still; starting, stopping, moving by them; the scripts of rc.d.
-//! Not here: each single answer (ctl/compat), what two nodes do to each other (cluster.rs).
+//! Heartbeat's command-line tools on a real pair: their output and exit status with a running, stopped or frozen
+//! daemon, and the scripts in rc.d.
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Finished, Original};
 
-/// By its whole path: Heartbeat's own tools may be installed too.
+/// The directory of Systole's tools. The full path is needed because Heartbeat's may be installed too.
 const OURS: &str = "/opt/systole/bin";
 
 /// Exit status, standard output, standard error.
@@ -21,7 +20,7 @@ fn says(pair: &Pair, line: &str, code: i32, out: &str) {
     assert_eq!((got, said.as_str()), (Some(code), out), "{line}: {error}\n{}", pair.logs());
 }
 
-/// Fails with this status, says nothing on standard output, and these words on the other.
+/// Asserts that a command exits with `code`, prints nothing on stdout, and prints `words` on stderr.
 fn refuses(pair: &Pair, line: &str, code: i32, words: &str) {
     let (got, said, error) = ask(&pair.alpha, line);
     assert_eq!((got, said.as_str()), (Some(code), ""), "{line}: {error}\n{}", pair.logs());
@@ -39,7 +38,7 @@ fn cl_status_answers_as_it_always_did() {
     says(&pair, "cl_status rscstatus", 0, "local\n");
     assert_eq!(ask(&pair.beta, "cl_status rscstatus"), (Some(0), "none\n".into(), String::new()));
 
-    // Heart stands still: what hands remembers of it is not passed off as the present.
+    // While the heart process is frozen, a cached status must not be presented as current.
     stands_still(&mut pair);
 
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
@@ -90,7 +89,7 @@ fn stands_still(pair: &mut Pair) {
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
     pair.settled("alpha");
 
-    // Hands that hangs is replaced; what was asked of it is lost, and said to be.
+    // A hung hands process is replaced, and its pending request fails with an error.
     for (tool, code) in [("cl_status hbstatus", 13), ("hb_standby", 1)] {
         let hands = pair.alpha.hands()[0];
         assert!(signal(&[hands], Signal::STOP));
@@ -112,7 +111,7 @@ fn moves_wait_for_their_result() {
     let (code, out, error) = ask(&pair.alpha, "hb_standby");
     assert_eq!(code, Some(0), "{error}");
     assert!(out.contains("Going standby [all].\n"), "{out}");
-    // It is done when the tool says so, not some time later.
+    // The switchover is complete when the tool returns.
     assert_eq!(pair.holders.now().unwrap(), ["beta"], "{}", pair.logs());
     pair.settled("beta");
     let (code, _, error) = ask(&pair.alpha, "hb_takeover local");
@@ -123,8 +122,8 @@ fn moves_wait_for_their_result() {
 
     refuses(&pair, "hb_addnode", 1, "usage: hb_addnode <node> <node> ...");
     refuses(&pair, "hb_addnode gamma", 1, "node gamma");
-    says(&pair, "hb_addnode beta", 0, "hb_addnode: beta stands in ha.cf already; nothing to do\n");
-    refuses(&pair, "hb_delnode gamma", 1, "no node line of ha.cf names gamma");
+    says(&pair, "hb_addnode beta", 0, "hb_addnode: beta is already in ha.cf; nothing to do\n");
+    refuses(&pair, "hb_delnode gamma", 1, "ha.cf has no node gamma");
     refuses(&pair, "hb_delnode beta", 1, "Stop systoled on beta");
     refuses(&pair, "hb_setweight alpha 200", 1, "nothing was set");
     refuses(&pair, "hb_setsite alpha here/there", 1, "nothing was set");
@@ -137,8 +136,8 @@ fn heartbeat_starts_and_stops_the_node() {
     let pair = pair("on", HARESOURCES);
     says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
     says(&pair, "heartbeat -k", 0, "INFO: Heartbeat already stopped.\n");
-    refuses(&pair, "heartbeat -r", 1, "a plain `heartbeat` starts it");
-    refuses(&pair, "heartbeat -z", 2, "-z is no option");
+    refuses(&pair, "heartbeat -r", 1, "run `heartbeat` to start it");
+    refuses(&pair, "heartbeat -z", 2, "unknown option -z");
     write(&pair.alpha.node, "haresources", "nobody apache2\n", 0o644);
     refuses(&pair, "heartbeat", 6, "nobody");
     says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
@@ -158,7 +157,7 @@ fn heartbeat_starts_and_stops_the_node() {
     write(&pair.alpha.node, "haresources", &format!("{HARESOURCES}alpha 192.168.1.237/24/eth0\n"), 0o644);
     refuses(&pair, "heartbeat -r", 1, "changed since the daemon started: haresources");
     write(&pair.alpha.node, "authkeys", "auth 1\n", 0o600);
-    refuses(&pair, "heartbeat -r", 6, "the node runs on as it was started");
+    refuses(&pair, "heartbeat -r", 6, "the daemon keeps running with its previous configuration");
 
     let seen = pair.alpha.node.processes().unwrap();
     let heart = seen.iter().find(|p| p.line == "systoled --log syslog").expect("started under its own name");
@@ -172,10 +171,10 @@ fn heartbeat_starts_and_stops_the_node() {
     assert_eq!(pair.holders.now().unwrap(), Vec::<String>::new());
     assert_eq!(pair.alpha.apache(), Vec::<u32>::new());
 
-    // What goes wrong after the files were read comes back too.
+    // Errors after the configuration was read are reported too.
     write(&pair.alpha.node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
     pair.alpha.node.sh("rm -r /run/systole && touch /run/systole").unwrap().ok("a file there").unwrap();
-    refuses(&pair, "heartbeat", 1, "cannot make the directory /run/systole");
+    refuses(&pair, "heartbeat", 1, "cannot create directory /run/systole");
     says(&pair, "heartbeat -s", 3, "heartbeat is stopped. No process\n");
 }
 
@@ -188,16 +187,16 @@ fn cl_respawn_starts_its_program_again_until_it_ends_as_agreed() {
     assert_eq!(ended.code(), Some(0), "{}", ended.err);
     let left = pair.alpha.node.sh("cat /tmp/runs; ls /tmp/pid").unwrap();
     assert_eq!(left.out, "again\nagain\n", "two runs, and the file with the process id is gone");
-    assert!(ended.err.contains("sh ended (exit status: 100); it is started again"), "{}", ended.err);
+    assert!(ended.err.contains("sh exited (exit status: 100); restarting it"), "{}", ended.err);
 
-    // Told to end, it takes along what it started.
+    // On SIGTERM it stops its child as well.
     let mut respawn = pair.alpha.node.spawn("respawn", &["/opt/systole/bin/cl_respawn", "sleep", "1000"]).unwrap();
     let sleeps = |pair: &Pair| pair.alpha.node.processes().unwrap().iter().any(|p| p.line == "sleep 1000");
     pair.wait("the program to run", |pair| Ok(sleeps(pair)));
     respawn.signal(Signal::TERM).unwrap();
     assert_eq!(respawn.wait(Duration::from_secs(60)).unwrap().and_then(|status| status.code()), Some(0));
     assert!(!sleeps(&pair));
-    refuses(&pair, "cl_respawn -m many true", 2, "many is no exit status");
+    refuses(&pair, "cl_respawn -m many true", 2, "invalid exit status many");
     refuses(&pair, "cl_respawn /nonexistent", 1, "cannot run /nonexistent");
 }
 
@@ -206,15 +205,15 @@ fn scripts_of_rc_d_hear_of_the_other_node() {
     let mut pair = pair("on", HARESOURCES);
     let script = "#!/bin/sh\necho \"$1 $HA_t $HA_src $HA_st $HA_OSTATUS $HA_CURHOST\" >>/var/log/hook\n";
     write(&pair.alpha.node, "rc.d/status", script, 0o755);
-    // Heartbeat's own, which would start the groups of a dead node beside us.
+    // Heartbeat's own script would start a dead node's groups behind Systole's back.
     write(&pair.beta.node, "rc.d/status", "#!/bin/sh\ntouch /var/log/hook\n/bin/mach_down $HA_src\n", 0o755);
     let checked = pair.alpha.systole(&["check"]);
-    assert!(checked.out.contains("rc.d/status: run when the state of another node changes"), "{}", checked.out);
+    assert!(checked.out.contains("rc.d/status: runs when a peer's state changes"), "{}", checked.out);
     let checked = pair.beta.systole(&["check"]);
     assert!(checked.out.contains("rc.d/status: not run: it calls mach_down"), "{}", checked.out);
 
     pair.up();
-    // Our own state at that moment: either node may have heard the other first.
+    // The local state varies, because either node may receive the other's heartbeat first.
     let heard = |pair: &Pair, state: &str, own: &[&str]| {
         let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/hook")).unwrap_or_default();
         let wanted = |own: &&str| text.lines().any(|line| line == format!("status status beta {state} {own} alpha"));
@@ -228,7 +227,7 @@ fn scripts_of_rc_d_hear_of_the_other_node() {
     assert!(pair.logs().contains("rc.d/status is not run: it calls mach_down"), "{}", pair.logs());
 }
 
-/// Questions whose answer cannot depend on which of the two programs gives it; both nodes are well.
+/// Queries that Heartbeat and Systole must answer identically on a healthy pair.
 const ALIKE: [&str; 31] = [
     "hbstatus",
     "hbstatus -m",

@@ -1,5 +1,4 @@
-//! What somebody needs who is woken at night, on two machines of the lab: one notice for one event, the history of both nodes,
-//! and a drill that leaves everything as it was, also when it is killed. Not here: the page (web).
+//! On-call tools: one notification per event, the merged history, drills and maintenance.
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
 use crate::told::{collect_notices, notices, wait_until_at_rest};
 use rustix::process::Signal;
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 /// How long a process may take to end.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where such a line stands last in a history.
+/// Returns the index of the last history line that contains `line`.
 fn at(told: &str, line: &str) -> usize {
     let lines: Vec<&str> = told.lines().collect();
     lines.iter().rposition(|told| told.contains(line)).unwrap_or_else(|| panic!("never told: {line}\n{told}"))
@@ -28,7 +27,7 @@ fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
     assert!(told.starts_with("192.168.1.236: taken over by beta, as alpha is dead\n"), "{told}");
     assert!(told.contains("systemctl start systoled"), "{told}");
     let alone = pair.beta.systole(&["history"]);
-    assert!(alone.code() == Some(0) && alone.out.contains("missing is the part of alpha"), "{alone:?}");
+    assert!(alone.code() == Some(0) && alone.out.contains("the events of alpha are missing"), "{alone:?}");
 
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
@@ -41,7 +40,7 @@ fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
     assert!(!told.contains("missing"), "{told}");
 }
 
-/// Starts only when somebody says so: a drill can be killed meanwhile.
+/// A script whose start blocks until /run/go exists, so that a drill can be killed meanwhile.
 const SLOW: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/begun; until [ -e /run/go ]; do sleep 0.05; done; touch /run/slow ;;\n\
                     stop) rm -f /run/slow /run/begun ;;\nstatus) [ -e /run/slow ] && echo running || echo stopped ;;\nesac\n";
 
@@ -101,7 +100,7 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
     pair.beta.power_cut();
     pair.wait("alpha to know it", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     let refused = pair.alpha.systole(&["drill", "--yes"]);
-    assert!(refused.code() == Some(1) && refused.err.contains("not well"), "{refused:?}");
+    assert!(refused.code() == Some(1) && refused.err.contains("a drill needs a healthy cluster"), "{refused:?}");
 }
 
 #[test]
@@ -113,8 +112,11 @@ fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let typed = "mkfifo /run/keys; exec 3<>/run/keys; printf 'y\\nn\\n' >&3";
     let drill = pair.alpha.node.sh(&format!("{typed}; script -qec 'systole drill' /dev/null <&3")).unwrap();
-    assert!(drill.out.contains("Do you see the test notice"), "{drill:?}");
-    assert!(drill.code() == Some(1) && drill.out.contains("the services passed; the notices did not"), "{drill:?}");
+    assert!(drill.out.contains("Did every recipient receive the test notification?"), "{drill:?}");
+    assert!(
+        drill.code() == Some(1) && drill.out.contains("the switchovers passed, but the notification test failed"),
+        "{drill:?}"
+    );
 }
 
 #[test]
@@ -124,7 +126,10 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     wait_until_at_rest(&pair);
     let from = Instant::now();
     let on = pair.beta.systole(&["maintenance", "ON", "192.168.1.236", "--for", "1h30m", "--why", "new cable"]);
-    assert!(on.code() == Some(0) && on.out.contains("NOT taken over") && on.out.contains("by itself"), "{on:?}");
+    assert!(
+        on.code() == Some(0) && on.out.contains("NOT taken over") && on.out.contains("ends automatically"),
+        "{on:?}"
+    );
     for member in [&pair.alpha, &pair.beta] {
         let status = member.systole(&["status"]);
         assert!(status.code() == Some(1) && status.out.contains("(new cable): nothing is restarted"), "{status:?}");
@@ -133,19 +138,17 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     }
 
     signal(&pair.alpha.apache(), Signal::KILL);
-    pair.wait("the word that it is left", |pair| Ok(pair.alpha.said().contains("left as it is during maintenance")));
+    pair.wait("the word that it is left", |pair| Ok(pair.alpha.said().contains("not restarted during maintenance")));
     let status = pair.alpha.systole(&["status"]);
-    assert!(status.code() == Some(2) && status.out.contains("is left so for maintenance"), "{status:?}");
-    // Not a beat passes any more, and nobody reaches the address.
+    assert!(status.code() == Some(2) && status.out.contains("is not recovered during maintenance"), "{status:?}");
+    // Cut all heartbeats, and make the service address unreachable.
     pair.alpha.node.unplug().unwrap();
     pair.cable.cut();
-    let unheard = |member: &Member| member.said().contains("nothing is taken over during maintenance");
+    let unheard = |member: &Member| member.said().contains("failover is paused during maintenance");
     pair.wait("beta alone", |pair| Ok(pair.beta.sees("alpha") == "dead" && unheard(&pair.beta)));
     let heart = pair.alpha.daemon().pid();
     signal(&[heart], Signal::KILL);
-    pair.wait("hands without heart", |pair| {
-        Ok(pair.alpha.said().contains("Services run on here for the next systoled"))
-    });
+    pair.wait("hands without heart", |pair| Ok(pair.alpha.said().contains("Services keep running without the daemon")));
     // Longer than the lifetime of the address in the kernel, which follows from deadtime.
     pair.idle(2 * crate::pair::DEADTIME).unwrap();
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
@@ -162,7 +165,7 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     let now = pair.beta.systole(&["maintenance"]);
-    assert!(now.code() == Some(0) && now.out.contains("there is no maintenance"), "{now:?}");
+    assert!(now.code() == Some(0) && now.out.contains("maintenance is off"), "{now:?}");
 }
 
 #[test]
@@ -171,8 +174,8 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     collect_notices(&mut pair);
     pair.up();
     wait_until_at_rest(&pair);
-    // In its title; the other node may have it among the details of another one.
-    let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NOT taken over"));
+    // Match only titles, because the peer may mention the maintenance in the body of another notification.
+    let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NO failover"));
     let told = |member: &Member| notices(member).iter().filter(begins).count();
     let (from, apache) = (Instant::now(), pair.alpha.apache_main());
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));

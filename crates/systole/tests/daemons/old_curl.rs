@@ -1,5 +1,5 @@
-//! Everything that calls curl, with curl 7.61 as Rocky Linux 8 has it. It can neither sign for S3 nor write a status to stderr.
-//! Not here: the same with the curl of this machine (witness/s3.rs, fence.rs, told.rs).
+//! Every use of curl, tested with curl 7.61 as in Rocky Linux 8. That version can neither sign S3 requests nor write a
+//! status to stderr.
 
 use crate::http::{Server, response};
 use crate::pair::{CLIENT, HARESOURCES, Member, patient_pair};

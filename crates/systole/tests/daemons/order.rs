@@ -1,11 +1,10 @@
-//! The order in which a group leaves a machine: from the last in the line to the first, the address last of all; where another
-//! machine has the address too it goes before everything else. On two machines of the lab.
+//! The stop order on a real pair: resources stop in reverse and the address goes last, unless another node already has
+//! it.
 use crate::pair::{Lifetime, Pair, TIMEOUT, pair, pair_over, patient_pair, signal, write};
 use rustix::process::Signal;
 use std::path::Path;
 
-/// Addresses of machines that are stopped stay, as those of a virtual machine that stands still with its kernel. And no expiry
-/// can do the daemon's work.
+/// Disables address expiry. That imitates a paused virtual machine, and ensures that only the daemon removes addresses.
 const STAYS: &str = "#@ expire off";
 
 /// A group whose last service ends only when the test lets it.
@@ -25,7 +24,7 @@ fn wait_for_the_stop(pair: &Pair) {
     pair.wait("the stop of the shop to begin", |pair| Ok(pair.alpha.node.disk("/var/stopping").exists()));
 }
 
-/// Both hear each other again, and alpha has lost: its address is gone when the stop of its first service begins.
+/// Asserts that alpha, having lost a split brain, removes its address before it stops its first service.
 fn alpha_gives_way(pair: &Pair) {
     wait_for_the_stop(pair);
     assert_eq!(pair.alpha.lifetime(), Lifetime::Absent, "{}", pair.logs());
@@ -75,7 +74,7 @@ fn in_a_planned_stop_the_address_stays_until_its_turn_however_long_a_service_tak
     pair.never_two(from);
 }
 
-/// The routes of alpha, without the address that they speak from.
+/// Returns alpha's routes without their source addresses.
 fn routes(pair: &Pair) -> Vec<String> {
     let shown = pair.alpha.sh("ip route show");
     let bare = |line: &str| line.split(" src ").next().unwrap_or_default().trim().to_owned();
@@ -100,13 +99,13 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     pair.up();
     let speaks = |pair: &Pair| pair.alpha.node.run(&["ip", "route", "show", "default"]).unwrap().out;
     assert!(speaks(&pair).contains("src 192.168.1.236"), "{}\n{}", speaks(&pair), pair.logs());
-    // Heart alone: hands stops the script, then gives the address up.
+    // Kill only the heart process: the hands process stops the script and then releases the address.
     signal(&[pair.alpha.daemon().pid()], Signal::KILL);
     pair.settled("beta");
     pair.wait("hands to have ended", |pair| Ok(pair.alpha.hands().is_empty()));
     assert_eq!(routes(&pair), before, "{}", pair.logs());
-    assert!(!pair.alpha.said().contains("went away with"), "{}", pair.alpha.said());
-    // Nobody is left.
+    assert!(!pair.alpha.said().contains("was removed with its source address"), "{}", pair.alpha.said());
+    // Next, kill both processes.
     pair.alpha.start();
     pair.both_active();
     pair.wait("alpha to be fit", |pair| {
@@ -122,11 +121,11 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     pair.alpha.start();
     pair.wait("the routes", |pair| Ok(routes(pair) == before));
     // Its log comes a moment after.
-    let told = "went away with 192.168.1.236, its source; it is put back";
+    let told = "was removed with its source address 192.168.1.236; restored it";
     pair.wait("the log to say so", |pair| Ok(pair.alpha.said().contains(told)));
 }
 
-/// How often a script of alpha was asked for that.
+/// Counts the occurrences of `line` in the trace of alpha's scripts.
 fn asked(pair: &Pair, line: &str) -> usize {
     let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/trace")).unwrap_or_default();
     text.lines().filter(|said| *said == line).count()
@@ -153,15 +152,15 @@ fn a_changed_line_changes_what_changed() {
         0o644,
     );
     let said = pair.alpha.systole(&["restart"]);
-    assert!(said.code() == Some(1) && said.err.contains("the files have errors"), "{said:?}");
+    assert!(said.code() == Some(1) && said.err.contains("the configuration has errors"), "{said:?}");
     write(&pair.alpha.node, "haresources", "alpha 192.168.1.236 apache2 shop 192.168.1.237 new\n", 0o644);
     let said = pair.when_ready(&pair.alpha, &["restart"]);
     for words in
-        ["old is not in its line any more", "192.168.1.237 is new, and is started", "new is new, and is started"]
+        ["old was removed from the group", "192.168.1.237 is new and will be started", "new is new and will be started"]
     {
         assert!(said.out.contains(words), "{words}: {said:?}");
     }
-    assert!(!said.out.contains("is restarted"), "{said:?}");
+    assert!(!said.out.contains("will be restarted"), "{said:?}");
     assert!(pair.alpha.daemon().wait(TIMEOUT).unwrap().is_some());
     pair.alpha.start();
     pair.wait("the new line", |pair| Ok(asked(pair, "new start") == 1 && asked(pair, "old stop") == 1));
@@ -170,6 +169,6 @@ fn a_changed_line_changes_what_changed() {
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
     let shown = pair.alpha.node.run(&["ip", "address", "show", "dev", "eth0"]).unwrap().out;
     assert!(shown.contains("192.168.1.237/"), "{shown}");
-    // The other machine has the earlier line still, with the same address under another name.
+    // The peer still has the old haresources, in which the group has a different key.
     pair.uninterrupted("alpha", from);
 }

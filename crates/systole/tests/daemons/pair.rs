@@ -1,5 +1,4 @@
-//! The lab's pair as tests use it: fast times, real Apache, and calls that panic with the logs of both daemons.
-//! Not here: any scenario.
+//! The test fixture for a pair: short timeouts, real Apache, and helpers that panic with the logs of both daemons.
 
 mod checks;
 
@@ -13,16 +12,16 @@ pub use systole_lab::{ADDRESS, CLIENT, signal};
 
 pub const DEADTIME: Duration = Duration::from_secs(2);
 pub const INITDEAD: Duration = Duration::from_secs(4);
-/// How long a test waits for what must come before it gives up.
+/// The timeout for every expected event.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// Requests for the page in a second. A test that needs more has a prober of its own.
+/// The client's HTTP requests per second.
 const ASKED: u32 = 50;
 
 pub const HARESOURCES: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
 pub struct Pair<M = Member> {
     inner: systole_lab::Pair<M>,
-    /// The pages of one second.
+    /// The number of responses that make up one second of steady service.
     steady: usize,
     _turn: Option<Turn>,
 }
@@ -54,7 +53,7 @@ pub(crate) use wraps;
 wraps!(Pair<M>, systole_lab::Pair<M>);
 wraps!(Member, systole_lab::Member);
 
-/// The media of the tutorial.
+/// The heartbeat links of the tutorial.
 pub const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 /// A pair with its files written and nothing started.
@@ -68,17 +67,17 @@ pub fn patient_pair(auto_failback: &str, haresources: &str) -> Pair {
     pair(auto_failback, haresources).with_times(10, 60)
 }
 
-/// [`pair`] over other media.
+/// Like [`pair`], with other heartbeat links.
 pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
     Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
 }
 
-/// The same with this ha.cf and the usual group.
+/// Like [`pair`], with a custom ha.cf and the default group.
 pub fn pair_with(ha_cf: &str) -> Pair {
     Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, ha_cf, HARESOURCES))
 }
 
-/// One of several pairs of a test that runs alone. Its page is asked for only `second` times a second, to spare the machine.
+/// Creates one of several pairs for a test that runs alone, with `second` client requests per second.
 pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> Pair {
     let mut pair = Pair::new(None, TIMEOUT, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
     pair.browse(Duration::from_secs(1) / second).unwrap();
@@ -109,7 +108,7 @@ pub fn kill(pid: u32) {
 }
 
 impl Pair {
-    /// Both daemons, and alpha's page.
+    /// Starts both daemons, and waits until alpha serves.
     pub fn up(&mut self) {
         self.alpha.start();
         self.beta.start();
@@ -123,7 +122,7 @@ impl Pair {
         });
     }
 
-    /// Has daemons that are started from now on record, or not.
+    /// Enables or disables recording for daemons that are started later.
     pub fn record(&mut self, on: bool) {
         (self.alpha.record, self.beta.record) = (on, on);
     }
@@ -187,7 +186,7 @@ impl<M: Logs> Pair<M> {
         self.first_page(who, from).unwrap();
     }
 
-    /// Waits until `who` has answered a second long, and holds the address alone.
+    /// Waits until `who` has served for a second and is the only node with the address.
     pub fn settled(&self, who: &str) {
         self.settled_after(who, self.steady);
     }
@@ -211,7 +210,7 @@ impl<M: Logs> Pair<M> {
         self.wait(&format!("{} pages in a row of {who}", self.steady), |pair| Ok(pair.serves(who, from)));
     }
 
-    /// Nobody but `who` has answered, and nobody else has held the address, since `from`.
+    /// Asserts that only `who` has served or held the address since `from`.
     pub fn undisturbed(&self, who: &str, from: Instant) {
         let others = self.prober.look(|seen| {
             let recent = seen.answers.iter().filter(|answer| answer.asked > from);
@@ -225,7 +224,7 @@ impl<M: Logs> Pair<M> {
         self.wait(&format!("{who} to hold the address alone"), |pair| Ok(pair.holders.now()? == [who]));
     }
 
-    /// No two machines have held the address at once since `from`.
+    /// Asserts that two nodes never held the address at once since `from`.
     pub fn never_two(&self, from: Instant) {
         assert_eq!(self.two_since(from).unwrap(), Duration::ZERO, "{}", self.logs());
     }
@@ -256,7 +255,7 @@ impl Member {
         assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", self.said());
     }
 
-    /// Pulls the mains plug; gives the moment.
+    /// Cuts the power, and returns the time.
     pub fn power_cut(&mut self) -> Instant {
         self.node.power_cut().unwrap()
     }
@@ -275,7 +274,7 @@ impl Member {
         self.node.sh(line).unwrap().ok(line).unwrap().out
     }
 
-    /// Breaks the configuration of Apache, or mends it.
+    /// Breaks or repairs Apache's configuration.
     pub fn spoil(&self, spoilt: bool) {
         let file = self.node.disk("/etc/apache2/ports.conf");
         let good = std::fs::read_to_string(&file).unwrap().replace("\nNonsense on\n", "");
@@ -287,12 +286,12 @@ impl Member {
         self.status().node(other).state
     }
 
-    /// Does this node hear `other` on that link?
+    /// Whether this node receives heartbeats from `other` on `link`.
     pub fn link_up(&self, other: &str, link: &str) -> bool {
         self.status().node(other).link(link).up
     }
 
-    /// Why the first group is as it is here.
+    /// Returns the reason for the first group's state on this node.
     pub fn why(&self) -> String {
         self.status().group().why
     }
@@ -303,12 +302,12 @@ impl Member {
         group.is_warm() && group.fitness == "fit"
     }
 
-    /// What its daemon says of itself; empty while none answers.
+    /// Returns the daemon's raw status, which is empty if it does not respond.
     pub fn status(&self) -> Status {
         Status::read(&asked::status(&self.node)).unwrap()
     }
 
-    /// What `systole status --json` prints: all that and what follows from it, as troubles and protection.
+    /// Returns the output of `systole status --json`, which adds findings and the protection level.
     pub fn shown(&self) -> serde_json::Value {
         serde_json::from_str(&self.systole(&["status", "--json"]).out).unwrap_or_default()
     }
@@ -318,7 +317,7 @@ impl Member {
         self.node.pids(Seen::is_apache).unwrap()
     }
 
-    /// Process id of hands here.
+    /// Returns the pid of the hands process, if it is running.
     pub fn hands(&self) -> Vec<u32> {
         self.node.pids(Seen::is_hands).unwrap()
     }

@@ -1,6 +1,5 @@
-//! States of a peer between well and gone, with real daemons on two machines of the lab: another key, another version,
-//! heard in one direction only. Named in `status`, alive, and not taken from.
-//! Not here: the same in virtual time (scenarios/wrong-key-*), groups without an address (core).
+//! Peers with a wrong key, an incompatible version or a one-way link. `status` names them, and their groups do not fail
+//! over.
 use crate::hostile::frames::{frame, sha1};
 use crate::pair::{HARESOURCES, Member, Pair, pair, write};
 use std::time::Instant;
@@ -16,6 +15,13 @@ fn impatient_pair() -> Pair {
 
 fn has(member: &Member, other: &str, word: &str) -> bool {
     member.status().node(other).named.iter().any(|state| state == word || state.get(word).is_some())
+}
+
+fn waits_for_peer_with_wrong_key(pair: &Pair, member: &Member) {
+    pair.wait("the wrong key and the live service as the reason", |_| {
+        let why = member.why();
+        Ok(why.contains("uses a different authentication key") && why.contains("(the service responds)"))
+    });
 }
 
 fn key(member: &Member, secret: &str) {
@@ -35,17 +41,17 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     let winner = pair.sole_holder();
     pair.settled(&winner);
     let (won, lost) = if winner == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
-    pair.wait_for_reason(lost, "speaks with another key than ours, service alive");
+    waits_for_peer_with_wrong_key(&pair, lost);
     pair.settled(&winner);
     assert_eq!(lost.apache(), NONE, "{}", pair.logs());
     let page = won.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
-    assert!(page.out.contains("with another key than ours; it counts as alive"), "{}", page.out);
-    assert!(page.out.contains("make authkeys the same on both nodes"), "{}", page.out);
+    assert!(page.out.contains("it counts as alive, so its groups do not fail over"), "{}", page.out);
+    assert!(page.out.contains("Make authkeys the same on both nodes"), "{}", page.out);
     pair.wait_for_log(won, "arrive on");
     pair.never_two(from);
 
-    // Mended, nothing moves.
+    // Fixing the key moves nothing.
     let mended = Instant::now();
     let lost = if winner == "alpha" { &mut pair.beta } else { &mut pair.alpha };
     lost.stop();
@@ -68,10 +74,10 @@ fn an_owner_is_not_taken_from_because_its_peer_came_back_with_another_key() {
     key(&pair.beta, "not-the-one-of-alpha");
     pair.beta.start();
     pair.wait("beta to name it", |pair| Ok(has(&pair.beta, "alpha", "wrong-key")));
-    pair.wait_for_reason(&pair.beta, "speaks with another key than ours, service alive");
+    waits_for_peer_with_wrong_key(&pair, &pair.beta);
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    // And the owner's death is noticed as ever: its address is silent.
+    // A real failure is still detected, because the service address stops answering.
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
     pair.settled("beta");
@@ -90,7 +96,10 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
     pair.wait("alpha to name it", |pair| Ok(has(&pair.alpha, "beta", "one-way")));
     pair.wait("beta to miss alpha", |pair| Ok(pair.beta.sees("alpha") == "dead"));
     let page = pair.alpha.systole(&["status"]).out;
-    assert!(page.contains("node beta is heard but does not hear us: look at the firewall there"), "{page}");
+    assert!(
+        page.contains("node beta does not receive our heartbeats, although we receive its own; check its firewall"),
+        "{page}"
+    );
     pair.wait("the log to say it", |pair| Ok(pair.alpha.said().contains("is heard but does not hear us")));
     pair.settled("alpha");
     assert_eq!(pair.beta.node.sh("nft delete table ip deaf").unwrap().code(), Some(0));
@@ -128,8 +137,8 @@ fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nob
     pair.wait("the status to explain it", |pair| {
         stranger.shout(&unreadable)?;
         let page = pair.alpha.systole(&["status"]).out;
-        Ok(page.contains("speaks on eth0 a version that cannot be read here")
-            && page.contains("install the same version on both nodes"))
+        Ok(page.contains("uses an incompatible protocol version on eth0")
+            && page.contains("Install the same version on both nodes"))
     });
     pair.settled("alpha");
     pair.never_two(from);

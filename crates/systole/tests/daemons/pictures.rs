@@ -1,5 +1,5 @@
-//! A bad night as the administrator sees it on a phone. Each step leaves pictures, the accessibility tree and the notices, and
-//! prints how long he waited. `make pictures` takes the pictures of the manual from it. Not here: the page's tests (web).
+//! A series of failures as an operator sees them in a browser. Each step saves screenshots, the accessibility tree and
+//! the notifications. `make pictures` uses it for the manual.
 
 use crate::browser::{Browser, WORD, serve};
 use crate::pair::{HARESOURCES, Pair, pair_over};
@@ -29,7 +29,7 @@ fn notices(pair: &Pair) -> String {
         .join("---\n")
 }
 
-/// Waits until the first screen `says` that, and until the notices hold `told`.
+/// Waits until the first screen shows `says` and a notification contains `told`, then saves both.
 fn step(pair: &Pair, browser: &Browser, name: &str, says: &[&str], told: &str) {
     let begun = Instant::now();
     browser.shows(pair, says);
@@ -88,7 +88,7 @@ fn both_lose_power_and_one_comes_back() {
     step(&pair, &browser, "both-off", &["No answer"], "");
     pair.beta.node.power_on().unwrap();
     let _page = serve(&pair, &pair.beta);
-    // A machine of the lab comes back with a new network card, which the phone has to learn.
+    // A lab machine boots with a new MAC address, which the client has to learn.
     pair.beta.node.sh("curl -sm 1 http://192.168.1.50/").unwrap();
     step(&pair, &browser, "no-daemon", &["daemon does not answer"], "");
     pair.beta.start();
@@ -104,10 +104,10 @@ fn a_split_brain() {
     let _page = serve(&pair, &pair.beta);
     visit(&browser, BETA);
     crate::wire::filter(&pair);
-    step(&pair, &browser, "two", &["shop is on two machines"], "two machines answer");
+    step(&pair, &browser, "two", &["shop is active on two nodes"], "two hosts answer");
     pair.cable.restore();
     pair.both().into_iter().for_each(|member| drop(member.sh("nft flush ruleset")));
-    step(&pair, &browser, "joined", &["eth0 up", "runs nothing"], "compare the data");
+    step(&pair, &browser, "joined", &["eth0 up", "standby"], "compare the data");
 }
 
 #[test]

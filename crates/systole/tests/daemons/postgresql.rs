@@ -1,5 +1,4 @@
-//! `postgresql-replica` under two real daemons, with Debian's PostgreSQL and clients that note every confirmed row.
-//! Not here: the right in virtual time (core, sim); how long clients wait (postgresql/measured.rs).
+//! `postgresql-replica` with real daemons, Debian's PostgreSQL, and clients that record every committed row.
 
 pub mod disk;
 mod measured;
@@ -24,7 +23,7 @@ pub fn driver() -> std::path::PathBuf {
     path
 }
 
-/// That machine serves the clients, and has every row that was ever confirmed.
+/// Asserts that the node serves the clients and has every committed row.
 #[track_caller]
 fn serves_all(site: &Site, machine: usize) {
     site.wait("the address there", || site.pair.holders.now().unwrap() == [site.at(machine).name()]);
@@ -32,7 +31,7 @@ fn serves_all(site: &Site, machine: usize) {
     assert_eq!((site.rows().missing(ADDRESS).unwrap(), site.rows().twice()), (0, 0), "{}", site.logs());
 }
 
-/// Which directory holds the data: a base backup makes a new one.
+/// Returns the identity of the data directory, which changes with a base backup.
 fn landmark(site: &Site, machine: usize) -> String {
     site.at(machine).sh(&format!("stat -c '%i %W' /var/lib/postgresql/{}/main", version()))
 }
@@ -53,7 +52,7 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
         timed(&site, "planned move", asked);
     }
     site.pair.never_two(begun);
-    // It can be typed again at any time, and anywhere.
+    // The set-up can be repeated at any time, on either node.
     site.pair.both().into_iter().for_each(|member| _ = member.sh("cd /etc; systole --config-dir ha.d copy setup"));
 
     let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64().unwrap());
@@ -78,7 +77,7 @@ fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
     let site = Site::new(&Systole::Seldom);
     let killed = Instant::now();
     assert!(signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
-    site.wait("its failure", || site.at(ALPHA).said().contains("its status says that it does not run"));
+    site.wait("its failure", || site.at(ALPHA).said().contains("status reports that it is not running"));
     site.heals();
     serves_all(&site, site.writer());
     timed(&site, "server of the writer killed", killed);
@@ -92,7 +91,7 @@ fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
 fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
     let mut site = Site::new(&Systole::Mounted);
     let before = landmark(&site, ALPHA);
-    // Something that only alpha has, and that nobody was promised.
+    // Write a change that only alpha has, without a synchronous commit.
     psql(&site, ALPHA, "checkpoint");
     let receiver = site.at(BETA).node.pids(|seen| seen.line.contains("walreceiver")).unwrap();
     let sender = site.at(ALPHA).node.pids(|seen| seen.line.contains("walsender")).unwrap();
@@ -132,7 +131,7 @@ fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside
     let aside = site.at(ALPHA).sh("ls -d /var/lib/postgresql/*/main.aside-*");
     let told = site.at(ALPHA).systole(&["status"]).out.split_whitespace().collect::<String>();
     assert!(told.contains(aside.trim()), "{told}");
-    // The person looks into it.
+    // The operator can read the data that was set aside.
     let look = format!(
         "cd {aside}printf 'local all all trust' >pg_hba.conf; touch postgresql.conf pg_ident.conf; rm standby.signal; \
          echo 'select count(*) from orders where n = {last}' | \

@@ -1,5 +1,4 @@
-//! docs/providers.md, as it is printed, at a stand-in for a provider that routes an address wherever its API is told.
-//! Not here: addresses that move by ARP (install.rs).
+//! Tests the script in docs/providers.md against a mock provider that routes a floating address by API.
 
 use crate::documents::{blocks, document};
 use crate::pair::{CLIENT, Pair, TIMEOUT, pair_over, write};

@@ -1,5 +1,4 @@
-//! The pulse: a machine that stops answering is taken over within a second, without any signal of a cable.
-//! Not here: the same in virtual time (scenarios/pulse-*), the sockets (hands/network/neighbours).
+//! Fast failure detection: a host that stops answering probes fails over within a second, without any link signal.
 use crate::pair::{MEDIA, Pair, pair_with, signal};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -8,15 +7,15 @@ use systole_lab::Turn;
 
 const TUTORIAL: &str = "keepalive 2\ndeadtime 10\ninitdead 20\n";
 const NETWORK: &str = "bcast eth0\n";
-/// The bar for the figures: far below deadtime.
+/// The benchmark's limit on the outage, far below deadtime.
 const SOON: Duration = Duration::from_secs(4);
 
-/// A pair in which beta takes the pulse of alpha by that protocol.
+/// Returns a pair in which beta probes alpha's host by `protocol`.
 fn pulsing(times: &str, media: &str, protocol: &str) -> Pair {
     let mut pair = pair_with(&format!("{times}{media}auto_failback off\nnode alpha beta\n"));
     pair.alpha.sh(&format!("echo {} > /proc/sys/net/ipv4/icmp_echo_ignore_all", u8::from(protocol == "arp")));
     pair.up();
-    pair.wait("a pulse", |pair| Ok(pulse(pair)["answers"] == protocol));
+    pair.wait("a working host probe", |pair| Ok(pulse(pair)["answers"] == protocol));
     pair
 }
 
@@ -29,12 +28,14 @@ pub fn taken_over(pair: &Pair, from: Instant) -> Duration {
     pair.page("beta", from);
     let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();
     pair.wait_until_started(&pair.beta);
-    // So the verdict came before deadtime.
-    pair.wait("the pulse as the reason", |pair| Ok(pair.beta.systole(&["why"]).out.contains("its pulse stopped")));
+    // This shows that the failure was detected before deadtime.
+    pair.wait("the host probe as the reason", |pair| {
+        Ok(pair.beta.systole(&["why"]).out.contains("the host stopped answering probes"))
+    });
     outage
 }
 
-/// Alpha stands still meanwhile, as in a snapshot: its kernel answers nobody, and its cables show nothing.
+/// Runs `meanwhile` while alpha is paused as for a VM snapshot: it answers nothing, but its links stay up.
 pub fn paused<T>(pair: &Pair, meanwhile: impl FnOnce(Instant) -> T) -> T {
     let daemon: Vec<u32> = pair.alpha.hands().into_iter().chain([pair.alpha.alive().unwrap().pid()]).collect();
     signal(&daemon, Signal::STOP);
@@ -46,8 +47,8 @@ pub fn paused<T>(pair: &Pair, meanwhile: impl FnOnce(Instant) -> T) -> T {
 
 fn power_cut(times: &str, protocol: &str) -> Duration {
     let mut pair = pulsing(times, NETWORK, protocol);
-    let said = pair.beta.systole(&["status"]).out;
-    assert!(said.contains(&format!("pulse by {}", protocol.to_uppercase())), "{said}");
+    let said = pair.beta.systole(&["status", "--verbose"]).out;
+    assert!(said.contains(&format!("host probe by {}", protocol.to_uppercase())), "{said}");
     let from = pair.alpha.power_cut();
     let outage = taken_over(&pair, from);
     pair.never_two(from);
@@ -120,7 +121,7 @@ fn figures() {
         let woke = Instant::now();
         pair.settled("beta");
         println!(
-            "paused for 5 s, {media:?}: no page {outage:.2?}, then two owners {:.2?}",
+            "paused for 5 s, {media:?}: no page {outage:.2?}, then split brain {:.2?}",
             pair.two_since(woke).unwrap()
         );
         assert!(outage < SOON);

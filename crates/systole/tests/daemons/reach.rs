@@ -1,5 +1,4 @@
-//! Ping nodes and who serves, with real daemons on two machines of the lab: a difference that lasts hands over, what both
-//! lose moves nothing. In virtual time: crates/core/src/cluster/tests/reach.rs.
+//! Ping nodes on a real pair: a lasting difference in reachability moves the group, and a loss on both nodes does not.
 use crate::pair::{HARESOURCES, Member, Pair, pair, patient_pair};
 use std::time::{Duration, Instant};
 
@@ -33,9 +32,9 @@ fn who_reaches_more_ping_nodes_for_long_enough_serves() {
     assert!(from.elapsed() >= Duration::from_secs(2), "deadping was not over");
     pair.settled("beta");
     pair.wait_for_reason(&pair.beta, "which reaches fewer ping nodes");
-    pair.wait_for_log(&pair.alpha, "ping node(s) answer this node");
+    pair.wait_for_log(&pair.alpha, "ping node(s), but the peer reaches");
     assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());
-    // Reached again, its home gets it back, and it stays there.
+    // Once alpha reaches the ping node again, the group fails back and stays.
     lose(&pair.alpha, false);
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.settled("alpha");
@@ -73,14 +72,17 @@ fn an_address_that_a_host_does_not_know_is_named_and_the_gateway_is_asked_for_it
     pair.up();
     pair.wait("both to reach the gateway", |pair| Ok(reaches(&pair.alpha) && reaches(&pair.beta)));
     let from = Instant::now();
-    // A table that no announcement changes.
+    // A static ARP entry, which announcements cannot change.
     pair.client.run("ip neigh replace 192.168.1.236 lladdr 02:00:00:00:00:99 dev eth0 nud permanent").unwrap();
     pair.wait("alpha to say that its address is not answered", |pair| Ok(unanswered(&pair.alpha)));
     let troubles = pair.alpha.shown()["troubles"].to_string();
-    assert!(troubles.contains("192.168.1.100 answers this node, but not 192.168.1.236"), "{troubles}");
+    assert!(
+        troubles.contains("192.168.1.100 answers this node, but not its service address 192.168.1.236"),
+        "{troubles}"
+    );
     pair.client.run("ip neigh delete 192.168.1.236 dev eth0").unwrap();
     pair.wait("alpha to say that it is", |pair| Ok(!unanswered(&pair.alpha)));
     pair.settled("alpha");
     pair.never_two(from);
-    pair.wait_for_log(&pair.alpha, "192.168.1.100 answers 192.168.1.236 again");
+    pair.wait_for_log(&pair.alpha, "192.168.1.100 answers pings from 192.168.1.236 again");
 }

@@ -1,5 +1,4 @@
-//! The service probe with real daemons and real Apache: what clients cannot reach is not fine.
-//! Not here: the standby's checks of itself (readiness/standby.rs), witnesses and fences (their own chapters).
+//! The service probe with real daemons and Apache: `status` is degraded if clients cannot reach a service.
 
 mod servers;
 mod standby;
@@ -118,14 +117,29 @@ fn a_drill_fails_on_a_firewall_that_drops_the_port() {
     pair.settled("alpha");
 }
 
-#[test]
-fn a_service_network_without_heartbeats_is_probed_and_the_node_at_fault_is_named() {
+/// Returns a running pair whose service network carries no heartbeats.
+fn with_separate_heartbeat_link() -> Pair {
     let mut pair = pair_over("bcast eth1\n", "off", HARESOURCES).with_times(10, 60);
     let cable = pair.lab.direct_cable().unwrap();
     pair.alpha.node.wire(cable.end(0, "10.0.0.1/24")).unwrap();
     pair.beta.node.wire(cable.end(1, "10.0.0.2/24")).unwrap();
     let pair = started(pair);
     wait_until_counted(&pair, 80, 1);
+    pair
+}
+
+#[test]
+fn a_standby_that_loses_its_own_address_degrades_both_nodes() {
+    let pair = with_separate_heartbeat_link();
+    pair.beta.sh("ip addr del 192.168.1.2/24 dev eth0");
+    both_degraded(&pair, "beta has lost its own IP address");
+    pair.beta.sh(&format!("ip addr add 192.168.1.2/24 brd + dev eth0 && ip route add default via {CLIENT}"));
+    both_healthy(&pair);
+}
+
+#[test]
+fn a_service_network_without_heartbeats_is_probed_and_the_node_at_fault_is_named() {
+    let pair = with_separate_heartbeat_link();
     for (member, evidence) in [(&pair.alpha, &*format!("{CLIENT} does")), (&pair.beta, "no neighbour does either")] {
         member.node.silence(true).unwrap();
         both_degraded(&pair, &format!("{evidence}, so check the switch port and the VLAN of {}", member.name()));

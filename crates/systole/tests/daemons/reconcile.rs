@@ -1,5 +1,4 @@
-//! What should be on a node against what is there: what another program takes away or adds on machines of the lab is
-//! mended, named in the log, and not fought over for ever. Not here: services (services.rs).
+//! Addresses and routes that another program adds or removes are repaired and logged, up to a limit.
 use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
 use std::time::Instant;
 
@@ -16,7 +15,7 @@ fn a_restarted_network_costs_no_move() {
     pair.up();
     let from = Instant::now();
     pair.alpha.sh("ip addr flush dev eth0");
-    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by somebody else; it is put back");
+    pair.wait_for_log(&pair.alpha, "192.168.1.236 was removed by another program; restored it");
     pair.alpha.sh("ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
@@ -38,7 +37,7 @@ fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
     pair.settled("beta");
     pair.never_two(from);
     pair.wait_for_log(&pair.alpha, "another program");
-    pair.wait_for_log(&pair.alpha, "(2 failures here within 10 min), to beta");
+    pair.wait_for_log(&pair.alpha, "(2 failures on this node within 10 min), to beta");
 }
 
 #[test]
@@ -47,17 +46,17 @@ fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unf
     pair.up();
     for count in 1..=3 {
         pair.beta.sh(ADD);
-        let told = |member: &Member| member.said().matches("192.168.1.236 was added here by somebody else").count();
+        let told = |member: &Member| member.said().matches("another program added 192.168.1.236 to this node").count();
         pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && told(&pair.beta) == count));
     }
     assert_eq!(pair.beta.live_status().group().fitness, "fit");
     pair.beta.sh(ADD);
     pair.wait("beta to say so", |pair| Ok(pair.beta.status().group().fitness == "failed"));
     let why = pair.beta.live_status().group().why;
-    assert!(why.contains("another program adds it here again and again"), "{why}");
+    assert!(why.contains("another program keeps adding 192.168.1.236"), "{why}");
     assert_eq!(pair.alpha.live_status().group().here, "running");
     pair.beta.sh(DEL);
-    // What is asked for after that is refused with the reason, until somebody says that it is mended.
+    // A switchover to beta is refused until an operator runs `cleanup`.
     assert_eq!(pair.alpha.systole(&["standby"]).code(), Some(1));
     assert_eq!(pair.beta.systole(&["cleanup"]).code(), Some(0));
     pair.wait("beta to be fit", |pair| Ok(pair.beta.status().group().fitness == "fit"));
@@ -73,13 +72,12 @@ fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
     pair.alpha.sh("ip route flush dev eth0");
     let troubles = |pair: &Pair| pair.alpha.shown()["troubles"].to_string();
     pair.wait("alpha to name the default route", |pair| {
-        Ok(troubles(pair).contains("put it back: ip route add default via 192.168.1.100 dev eth0"))
+        Ok(troubles(pair).contains("restore it: ip route add default via 192.168.1.100 dev eth0"))
     });
     pair.settled("alpha");
     pair.alpha.sh("ip route add default via 192.168.1.100 dev eth0");
     pair.wait("alpha to be content", |pair| Ok(pair.alpha.shown()["troubles"] == serde_json::json!([])));
-    for words in
-        ["(192.168.1.0/24 dev eth0) was removed by somebody else; it is put back", "there is a default route again"]
+    for words in ["(192.168.1.0/24 dev eth0) was removed by another program; restored it", "the default route is back"]
     {
         pair.wait_for_log(&pair.alpha, words);
     }
@@ -97,5 +95,5 @@ fn a_route_that_is_removed_again_and_again_moves_the_group_in_the_end() {
     });
     pair.settled("beta");
     pair.never_two(from);
-    pair.wait_for_log(&pair.alpha, "the route to its neighbours, was removed");
+    pair.wait_for_log(&pair.alpha, "removed the service address or its subnet route");
 }

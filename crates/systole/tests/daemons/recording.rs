@@ -1,5 +1,4 @@
-//! Recordings of a real pair: power cut, takeover, failback, standby, killed hands; all play to the same decisions.
-//! Not here: damaged recordings (systole-sim), the files themselves (hands/record).
+//! Recordings of a real pair replay to the same decisions, across a failover, a failback, a switchover and a crash.
 use crate::pair::{HARESOURCES, kill, patient_pair};
 use std::path::PathBuf;
 use std::process::Command;

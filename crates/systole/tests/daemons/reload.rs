@@ -1,4 +1,4 @@
-//! `systole reload` under load: what did not change goes on, and what is wrong changes nothing.
+//! `systole reload` under load: unchanged groups keep running, and an invalid configuration changes nothing.
 use crate::pair::{HARESOURCES, Pair, patient_pair, write};
 use crate::stalls::number;
 use std::time::Instant;
@@ -31,12 +31,12 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     assert!(said.code() == Some(1) && said.err.contains("authkeys"), "{said:?}");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
-    assert_eq!(lives(&pair), before, "no daemon was started anew\n{}", pair.logs());
+    assert_eq!(lives(&pair), before, "no daemon was restarted\n{}", pair.logs());
     let said = pair.logs();
     assert!(!said.contains("refused (") && !said.contains("Late heartbeat"), "{said}");
 }
 
-/// After the next power cut the machine would run by them, or not at all.
+/// After a reboot the node would use the edited files, or fail to start.
 #[test]
 fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
     let mut pair = patient_pair("on", HARESOURCES);
@@ -50,14 +50,14 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
         });
     };
     for (name, mode, before, after, told) in [
-        ("ha.cf", 0o644, &ha_cf, ha_cf.replace("failback on", "failbak on"), "there is no directive `auto_failbak`"),
+        ("ha.cf", 0o644, &ha_cf, ha_cf.replace("failback on", "failbak on"), "unknown directive `auto_failbak`"),
         ("ha.cf", 0o644, &ha_cf, ha_cf.replace("failback on", "failback off"), "(`auto_failback ...`) was changed"),
         (
             "haresources",
             0o644,
             &HARESOURCES.to_owned(),
             String::new(),
-            "a line of haresources (`alpha ...`) was taken out",
+            "a line of haresources (`alpha ...`) was removed",
         ),
         ("authkeys", 0o600, &keys, format!("{keys}9 sha1 one-more-secret-of-the-test\n"), "authkeys was changed"),
     ] {
@@ -69,7 +69,7 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
     pair.settled("alpha");
 }
 
-/// A line that comes and goes beside the one that visitors need, on both nodes, each time read by `reload`.
+/// Adds and removes a second group on both nodes while clients use the first.
 #[test]
 fn while_lines_come_and_go_those_that_stay_lose_no_request() {
     let mut pair = patient_pair("on", HARESOURCES);
@@ -89,7 +89,7 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
     }
     pair.uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
-    // What would interrupt it needs a word more, and what is wrong changes nothing.
+    // A disruptive change needs `--restart`, and an invalid one is refused.
     write(&pair.alpha.node, "resource.d/cache", "#!/bin/sh\n", 0o755);
     write(&pair.alpha.node, "haresources", &HARESOURCES.replace("apache2", "cache apache2"), 0o644);
     let said = pair.alpha.systole(&["reload"]);

@@ -1,5 +1,4 @@
-//! The daemon's side of the replica protocol, with a script that says what the test tells it to.
-//! Not here: a real database (postgresql.rs), the write grant under faults (systole-sim).
+//! The daemon's side of the replica protocol, with a mock script. See postgresql.rs for a real database.
 
 use crate::pair::{Member, Pair, patient_pair, write};
 
@@ -66,7 +65,7 @@ fn runs_on(pair: &Pair, member: &Member) {
 
 #[track_caller]
 fn shows(pair: &Pair, member: &Member, text: &str) {
-    pair.wait(text, |_| Ok(member.systole(&["status"]).out.contains(text)));
+    pair.wait(text, |_| Ok(member.systole(&["status", "--verbose"]).out.contains(text)));
 }
 
 #[track_caller]
@@ -97,7 +96,7 @@ fn unrelated_data_wait_for_a_person() {
 fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     let mut pair = in_sync();
     fit(&pair.beta, "aside: /var\ncomplete");
-    shows(&pair, &pair.alpha, "beta: writes that the database lacks were set aside in /var");
+    shows(&pair, &pair.alpha, "beta: writes that the primary lacks were set aside in /var");
     fit(&pair.alpha, "risk: fsync is off\nnote: restart pending\ncomplete");
     fit(&pair.beta, "blocker: replay is paused\ncomplete");
     for member in pair.both() {
@@ -141,7 +140,7 @@ fn a_primary_that_cannot_go_standalone_is_down() {
     let pair = in_sync();
     pair.alpha.sh("touch /var/full");
     fit(&pair.alpha, "unknown");
-    shows(&pair, &pair.alpha, "confirms no write: db: alone failed with exit code 1: no space");
+    shows(&pair, &pair.alpha, "cannot commit writes: db: alone failed with exit code 1: no space");
     assert_eq!(pair.alpha.systole(&["status"]).code(), Some(2));
     pair.alpha.sh("rm /var/full");
     pair.wait("commits", |pair| Ok(pair.alpha.systole(&["status"]).code() == Some(1)));
@@ -154,7 +153,7 @@ fn a_primary_that_dies_while_it_goes_standalone_is_noticed() {
     fit(&pair.alpha, "unknown");
     pair.wait_for_log(&pair.alpha, "ERROR: db: alone failed");
     pair.alpha.sh("rm /run/primary");
-    pair.wait_for_log(&pair.alpha, "it does not run as the primary");
+    pair.wait_for_log(&pair.alpha, "it is not running as the primary");
 }
 
 #[test]

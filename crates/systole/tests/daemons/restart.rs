@@ -1,5 +1,4 @@
-//! A daemon is started again, killed or by plan, within the lifetime of its addresses: nothing moves. On two machines of the
-//! lab; in virtual time: scenarios/killed-and-back-*, scenarios/restart-*.
+//! A daemon that is killed or restarted, and returns within the address lifetime, moves nothing.
 use crate::pair::{HARESOURCES, Lifetime, Pair, TIMEOUT, pair, patient_pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -12,13 +11,13 @@ fn slow_pair() -> Pair {
 /// `systole restart` on alpha; its daemon is gone afterwards.
 fn restart(pair: &mut Pair, within: &str) {
     let said = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
-    assert!(said.out.contains(&format!("beta waits for {within} s")), "{said:?}");
+    assert!(said.out.contains(&format!("beta waits up to {within} s")), "{said:?}");
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
     assert_eq!(pair.alpha.hands().len(), 1, "somebody has to stop what runs if no daemon comes");
 }
 
-/// How often all logs of a node have it.
+/// Counts the lines that contain `word`.
 fn lines(text: &str, word: &str) -> usize {
     text.lines().filter(|line| line.contains(word)).count()
 }
@@ -31,7 +30,7 @@ fn killed_and_back_within_the_lifetime_nothing_moves() {
     for round in 1..=3 {
         pair.alpha.kill_daemon();
         pair.alpha.start();
-        pair.wait_for_reason(&pair.alpha, "kept as it ran on");
+        pair.wait_for_reason(&pair.alpha, "kept running during a daemon restart");
         pair.wait("alpha to log it", |pair| {
             Ok(lines(&pair.alpha.said(), "runs on here as it was; nothing was moved.") == round)
         });
@@ -52,7 +51,7 @@ fn alone_killed_and_back_it_goes_on_serving() {
     let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
     pair.alpha.kill_daemon();
     pair.alpha.start();
-    pair.wait_for_reason(&pair.alpha, "no other machine answers for it");
+    pair.wait_for_reason(&pair.alpha, "no other host answers for it");
     pair.uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
@@ -88,11 +87,11 @@ fn nothing_is_missed(mut pair: Pair, usual: impl FnOnce(&Pair)) {
     restart(&mut pair, "60");
     // Longer than deadtime, and over before beta stops waiting.
     pair.wait("the lifetime for the restart", |pair| Ok(matches!(pair.alpha.lifetime(), Lifetime::Seconds(11..=57))));
-    let status = pair.beta.systole(&["status"]);
+    let status = pair.beta.systole(&["status", "--verbose"]);
     assert!(status.out.contains("restarting, back within"), "{status:?}");
     pair.wait_for_silence(Duration::from_secs(11));
     pair.alpha.start();
-    pair.wait_for_reason(&pair.alpha, "kept as it ran on");
+    pair.wait_for_reason(&pair.alpha, "kept running during a daemon restart");
     usual(&pair);
     pair.uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
@@ -114,7 +113,7 @@ fn restarted_by_plan_for_longer_than_deadtime_not_one_page_is_missed() {
     });
 }
 
-/// An address that stays for ever gets an end for the time of the restart, and loses it when it is known whose it is.
+/// A permanent address gets a lifetime during the restart, and becomes permanent again once it is adopted.
 #[test]
 fn where_addresses_do_not_expire_a_planned_restart_keeps_them_too() {
     nothing_is_missed(patient_pair("on", HARESOURCES).with_line("#@ expire off"), |pair| {
@@ -135,7 +134,7 @@ fn what_does_not_come_back_from_its_restart_is_taken_when_its_time_is_over() {
     pair.wait_for_log(&pair.beta, "node alpha: is dead");
     pair.never_two(from);
     pair.settled("beta");
-    // Two that write to one disk would destroy what is on it.
+    // The services must stop, or both nodes could write to the same disk.
     pair.wait("nothing on alpha", |pair| Ok(pair.alpha.apache().is_empty() && pair.alpha.hands().is_empty()));
     pair.alpha.start();
     pair.both_active();
@@ -149,12 +148,12 @@ fn where_nobody_answers_or_something_is_wrong_a_restart_is_refused_and_nothing_h
     let from = Instant::now();
     let said = pair.alpha.systole(&["restart", "--within", "61"]);
     assert!(said.code() == Some(1) && said.err.contains("2 s to 60 s"), "{said:?}");
-    // Its daemon stands still, and deadtime is not over.
+    // Freeze beta's daemon, for less than deadtime.
     let pid = pair.beta.daemon().pid();
     assert!(signal(&[pid], Signal::STOP));
     let said = pair.alpha.systole(&["restart"]);
     assert!(signal(&[pid], Signal::CONT));
-    assert!(said.code() == Some(1) && said.err.contains("did not say within 2 s"), "{said:?}");
+    assert!(said.code() == Some(1) && said.err.contains("did not confirm the restart within 2 s"), "{said:?}");
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }

@@ -1,6 +1,4 @@
-//! Other machines on the wire that claim the service address, with real daemons on machines of the lab: named, answered, and
-//! what answers for everybody keeps nobody from taking over. And who announces what after a daemon was killed.
-//! Not here: the bounds of it (hands, network/rivals).
+//! Address conflicts on a real pair: they are reported and defended, and proxy ARP does not block a failover.
 use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, kill, pair, patient_pair, signal};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -99,7 +97,7 @@ fn mac_of(node: &Node) -> String {
     node.sh("cat /sys/class/net/eth0/address").unwrap().out.trim().to_owned()
 }
 
-/// Does somebody on that machine listen to everything that is said by ARP?
+/// Whether the node has an ARP packet socket open.
 fn listens(member: &Member) -> bool {
     let sockets = member.sh("cat /proc/net/packet");
     sockets.lines().any(|line| line.split_whitespace().nth(3) == Some("0806"))
@@ -114,9 +112,9 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     announcements.wait_for_burst(&pair);
     let (mac, from) = (mac_of(&gamma), Instant::now());
     assert!(pair.alpha.live_status().rivals.is_empty());
-    // It listens: it has asked for the address.
+    // Wait until conflict detection is listening.
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
-    // Once, as a machine does that has just got the address.
+    // Announce the address once, as a host does that has just configured it.
     gamma.sh("ip addr add 192.168.1.236/24 dev eth0").unwrap().ok("ip").unwrap();
     in_network(gamma.pid().unwrap(), || Announcer::open("eth0").unwrap().announce(ADDRESS.into()).unwrap());
     pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().rivals.is_empty()));
@@ -126,7 +124,11 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     assert_eq!((rival.address.as_deref(), &rival.by), (Some("192.168.1.236"), &mac));
     let page = pair.alpha.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
-    assert!(page.out.contains(&format!("{mac} also answers for 192.168.1.236, which is here")), "{}", page.out);
+    assert!(
+        page.out.contains(&format!("{mac} also answers for 192.168.1.236, which is active on this node")),
+        "{}",
+        page.out
+    );
     pair.wait_for_log(&pair.alpha, &format!("{mac} also answers for 192.168.1.236"));
     assert!(pair.beta.live_status().rivals.is_empty());
     pair.settled("alpha");
@@ -148,7 +150,7 @@ fn a_quiet_machine_with_the_address_is_found_by_asking() {
 #[test]
 fn an_ipv6_address_that_failed_the_kernels_search_is_added_anew_and_the_other_one_named() {
     let group = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd09::7/64/eth0 apache2\n";
-    // What expires is taken away by the kernel when it fails, and put back as anything that somebody removed.
+    // The kernel deletes an expiring address that fails detection, which would be repaired as an ordinary removal.
     let mut pair = patient_pair("on", group).with_line("#@ expire off");
     let gamma = third(&pair);
     pair.up();
@@ -165,7 +167,7 @@ fn an_ipv6_address_that_failed_the_kernels_search_is_added_anew_and_the_other_on
         Ok(pair
             .alpha
             .said()
-            .contains("fd09::7 was marked as a duplicate (dadfailed) and could not be used; it is added"))
+            .contains("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again"))
     });
     let shown = pair.alpha.node.sh("ip -6 -o addr show dev eth0 to fd09::7").unwrap().out;
     assert!(shown.contains("fd09::7") && !shown.contains("dadfailed") && !shown.contains("tentative"), "{shown}");
@@ -190,12 +192,12 @@ fn who_answers_for_everybody_is_named_and_keeps_nobody_from_taking_over() {
     pair.both_active();
     pair.wait("alpha to name it", |pair| Ok(pair.alpha.status().rivals.iter().any(|one| one.address.is_none())));
     let page = pair.alpha.systole(&["status"]).out;
-    assert!(page.contains(&format!("{mac} answers for addresses that nobody has (proxy ARP")), "{page}");
+    assert!(page.contains(&format!("{mac} answers for unused addresses (proxy ARP")), "{page}");
     assert!(!page.contains("also answers for"), "{page}");
     pair.alpha.power_cut();
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
-    pair.wait("beta to say why", |pair| Ok(pair.beta.said().contains("so only silence counts")));
-    assert!(pair.beta.said().contains("(proxy ARP), so its answers prove nothing"), "{}", pair.beta.said());
+    pair.wait("beta to say why", |pair| Ok(pair.beta.said().contains("so failover works without an ARP probe")));
+    assert!(pair.beta.said().contains("(proxy ARP), so its replies prove nothing"), "{}", pair.beta.said());
 }
 
 #[test]

@@ -1,5 +1,4 @@
-//! A pair with a sealed key: it does all that one with an open key does, and its beats are short.
-//! Not here: attacks (sealed/attacks.rs), changes of the key (sealed/rotation.rs), single frames (crates/wire).
+//! A pair with encrypted heartbeats behaves like one with signed heartbeats, and sends short frames.
 
 mod attacks;
 mod rotation;
@@ -10,7 +9,7 @@ use std::time::Instant;
 use systole_lab::Stranger;
 
 const SECRET: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
-/// Whole beats are several times as long.
+/// An upper bound on the size of a short heartbeat. Full ones are several times as long.
 const SHORT: usize = 50;
 
 fn sealed(mut pair: Pair, more: &str) -> (Pair, Stranger) {
@@ -20,7 +19,7 @@ fn sealed(mut pair: Pair, more: &str) -> (Pair, Stranger) {
     (pair, stranger)
 }
 
-/// What the stranger has heard of that node since then.
+/// Returns the frames captured from a node since `from`.
 fn frames(stranger: &Stranger, node: &str, from: Instant) -> Vec<Vec<u8>> {
     stranger.heard(from).into_iter().filter(|heard| heard.from.ip() == address(node)).map(|heard| heard.bytes).collect()
 }
@@ -39,7 +38,7 @@ fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
     steady(&pair, &stranger, 3);
     pair.wait("both links", |pair| Ok(["eth0", "/dev/ttyS0"].iter().all(|link| pair.beta.link_up("alpha", link))));
     let status = pair.beta.systole(&["status", "--verbose"]);
-    assert!(status.out.contains("frames are sealed with key 1"), "{status:?}");
+    assert!(status.out.contains("heartbeats are encrypted (key 1)"), "{status:?}");
     for words in ["diff", "standby"] {
         assert_eq!(pair.alpha.systole(&[words]).code(), Some(0), "{words}\n{}", pair.logs());
     }
@@ -64,7 +63,7 @@ fn nodes_that_doze_between_fast_beats_hear_orders_and_deaths() {
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let (mut pair, stranger) = sealed(pair_with(files), "");
     let from = Instant::now();
-    // More than a node needs to begin dozing.
+    // Enough heartbeats for a node to start skipping wake-ups.
     steady(&pair, &stranger, 45);
     assert_eq!(pair.beta.systole(&["takeover"]).code(), Some(0), "{}", pair.logs());
     pair.settled("beta");

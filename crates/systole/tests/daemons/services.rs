@@ -1,5 +1,4 @@
-//! Services that die, hang, lie or do not stop, on two machines of the lab with real Apache: restarted here, moved, left
-//! and tried again. Not here: the counting in virtual time (core, scenarios/service-*).
+//! Recovery of services that crash, hang, report a wrong status or fail to stop, with real Apache.
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -37,7 +36,7 @@ fn kills_it_until_it_leaves(pair: &Pair, member: &Member, restarts: usize) {
         signal(&member.apache(), Signal::KILL);
         pair.page(member.node.name(), from);
         let wanted = format!("restart {count} of {restarts}");
-        // One that is killed while it starts has failed to start, which is another thing.
+        // Wait until it runs: killing it during its start would count as a failed start instead.
         let runs = || member.status().group().here == "running";
         pair.wait(&wanted, |_| Ok(member.why().contains(&wanted) && runs()));
     }
@@ -59,10 +58,10 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     assert!(after.iter().all(|pid| !before.contains(pid)), "{before:?} {after:?}");
     pair.undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE);
-    assert!(pair.alpha.why().contains("has ended; restart 1 of 3 within 10 min"), "{}", pair.alpha.why());
-    assert_eq!(said(&pair.alpha, "failed here; what failed is started again"), 1, "{}", pair.logs());
+    assert!(pair.alpha.why().contains("has exited; restart 1 of 3 within 10 min"), "{}", pair.alpha.why());
+    assert_eq!(said(&pair.alpha, "failed here; restarting the failed resources"), 1, "{}", pair.logs());
 
-    // The main process alone: its children would serve on, and hold the port.
+    // Kill only the main process. Its workers would keep serving and hold the port.
     let (from, main) = (Instant::now(), pair.alpha.apache_main());
     signal(&[main], Signal::KILL);
     pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
@@ -89,7 +88,7 @@ fn an_apache_that_hangs_is_restarted() {
     pair.undisturbed("alpha", from);
     let why = pair.alpha.why();
     assert!(
-        why.contains("no answer from http://192.168.1.236:80/ within ") && why.contains("nothing of it has run"),
+        why.contains("no answer from http://192.168.1.236:80/ within ") && why.contains("processes are frozen"),
         "{why}"
     );
 }
@@ -126,10 +125,10 @@ fn a_service_that_fails_again_and_again_moves_once() {
     pair.settled("beta");
     pair.never_two(from);
     assert_eq!(pair.alpha.apache(), NONE);
-    assert!(pair.alpha.said().contains("(4 failures here within 10 min), to beta"), "{}", pair.logs());
+    assert!(pair.alpha.said().contains("(4 failures on this node within 10 min), to beta"), "{}", pair.logs());
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
-    // With its failures forgotten alpha is a home again.
+    // With its failures cleared, the group fails back to alpha.
     pair.page("alpha", Instant::now());
     pair.settled("alpha");
     pair.never_two(from);
@@ -145,7 +144,8 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
     }
     signal(&pair.alpha.apache(), Signal::KILL);
     pair.wait("nobody to serve it", |pair| {
-        Ok(pair.alpha.why().contains("tried here again in") && pair.beta.why().contains("tried here again in"))
+        Ok(pair.alpha.why().contains("next attempt on this node in")
+            && pair.beta.why().contains("next attempt on this node in"))
     });
     // Each attempt has the address for a moment.
     pair.wait("nobody to have the address", |pair| Ok(pair.holders.now()?.is_empty()));
@@ -220,7 +220,7 @@ fn lines(member: &Member, file: &str) -> usize {
     std::fs::read_to_string(member.node.disk(file)).map_or(0, |text| text.lines().count())
 }
 
-/// Every page is an error from now on, as while a shop is upgraded.
+/// Makes Apache answer every request with 503, as during an application upgrade.
 fn upgrade(member: &Member) {
     let settings = member.node.disk("/etc/apache2/apache2.conf");
     let text = std::fs::read_to_string(&settings).unwrap();
@@ -251,7 +251,7 @@ fn one_whose_page_is_named_fails_with_it_and_each_restart_has_the_time_to_help()
     pair.page("beta", from);
     pair.settled("beta");
     pair.never_two(from);
-    assert!(pair.alpha.said().contains("answers 503 Service Unavailable, twice"), "{}", pair.logs());
+    assert!(pair.alpha.said().contains("answers 503 Service Unavailable (2 checks in a row)"), "{}", pair.logs());
     let moved = pair.prober.look(|seen| seen.first(from, "beta")).unwrap();
     assert!(moved - from > Duration::from_secs(4), "a restart was undone after {:?}", moved - from);
 }
@@ -263,7 +263,7 @@ fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
     script(
         &pair,
         "stubborn",
-        "case $1 in\nstart) touch /run/stubborn ;;\nstop) [ -e /var/mended ] && rm -f /run/stubborn ;;\n\
+        "case $1 in\nstart) touch /run/stubborn ;;\nstop) [ -e /var/repaired ] && rm -f /run/stubborn ;;\n\
                                status) [ -e /run/stubborn ] && echo running || echo stopped ;;\nesac",
     );
     pair.up();
@@ -272,14 +272,14 @@ fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
     pair.wait("alpha to be blocked", |pair| Ok(state(&pair.alpha) == "blocked"));
     let status = pair.alpha.systole(&["status"]);
     assert_eq!(status.code(), Some(2));
-    assert!(status.out.contains("stop it by hand, then: systole cleanup"), "{}", status.out);
-    assert!(pair.alpha.said().contains("could not be stopped here; no node may take it"), "{}", pair.logs());
+    assert!(status.out.contains("stop it manually, then run: systole cleanup"), "{}", status.out);
+    assert!(pair.alpha.said().contains("could not be stopped here; failover is blocked"), "{}", pair.logs());
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
     pair.wait("beta to know it", |pair| Ok(pair.beta.systole(&["status"]).out.contains("a stop failed on alpha")));
     assert_eq!(pair.beta.systole(&["status"]).code(), Some(2));
     assert!(pair.holders.now().unwrap().len() <= 1);
-    // Mended by hand, and said so.
-    pair.alpha.sh("touch /var/mended; rm -f /run/stubborn");
+    // The operator fixes the fault and runs `cleanup`.
+    pair.alpha.sh("touch /var/repaired; rm -f /run/stubborn");
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     pair.wait("alpha to be unblocked", |pair| Ok(state(&pair.alpha) != "blocked"));
@@ -301,7 +301,7 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     pair.up();
     let (from, apache) = (Instant::now(), pair.alpha.apache_main());
     assert_eq!(lines(&pair.alpha, "/var/liar"), 1);
-    // It is dead, and its script goes on to say that it runs.
+    // The service dies, but its script keeps reporting running.
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();
     pair.wait("another start", |pair| Ok(lines(&pair.alpha, "/var/liar") == 2));
     pair.wait("its reason", |pair| Ok(pair.alpha.why().contains("it is gone")));
@@ -327,9 +327,9 @@ fn a_slow_script_is_asked_one_question_at_a_time_and_is_not_failed() {
     pair.wait("five more questions", |pair| Ok(lines(&pair.alpha, "/var/asked") >= asked + 5));
     assert_eq!(lines(&pair.alpha, "/var/two"), 0, "{}", pair.logs());
     pair.undisturbed("alpha", from);
-    // And its end is seen.
+    // Its failure is still detected.
     pair.alpha.node.sh("rm /run/slow").unwrap();
-    pair.wait("a restart", |pair| Ok(pair.alpha.why().contains("does not run; restart 1 of 3")));
+    pair.wait("a restart", |pair| Ok(pair.alpha.why().contains("is not running; restart 1 of 3")));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }

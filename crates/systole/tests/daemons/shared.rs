@@ -1,5 +1,4 @@
-//! Two addresses, at home on different machines, with one web server behind both: what one group lets go is not taken from the
-//! other. Not here: the order of starts and stops (hands, executor/tests/common.rs).
+//! Two groups with different home nodes share one web server. Stopping one group must not disturb the other.
 use crate::pair::{ADDRESS, Member, Pair, kill, patient_pair, signal};
 use rustix::process::Signal;
 use std::net::Ipv4Addr;
@@ -7,7 +6,7 @@ use std::time::{Duration, Instant};
 use systole_lab::{Prober, Side};
 
 const OTHER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
-/// The second line calls the same server by another word.
+/// The second group uses a different name for the same server.
 const LINES: [&str; 2] =
     ["alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n", "beta IPaddr2::192.168.1.237/24/eth0:1 apache\n"];
 
@@ -42,7 +41,7 @@ fn the_way_home_of_one_address_leaves_the_server_of_the_other_alone() {
     serves(&pair, &other, "beta");
     assert_eq!(pair.beta.apache_main(), server, "nobody has touched it\n{}", pair.logs());
     assert!(!pair.beta.said().contains("failed here"), "{}", pair.logs());
-    // When the last of them leaves, it ends.
+    // The server stops with the last group.
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
     serves(&pair, &other, "alpha");
@@ -66,7 +65,7 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     let starts = said.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
     assert_eq!(starts, 2, "at first and once more\n{}", pair.logs());
     serves(&pair, &other, "beta");
-    // A killed hands has to find out anew whose it is.
+    // The replacement for a killed hands process has to rediscover which groups use the server.
     let hands = pair.beta.hands();
     kill(hands[0]);
     pair.wait("another hands", |pair| {

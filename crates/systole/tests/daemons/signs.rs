@@ -1,6 +1,4 @@
-//! What a machine says by itself when its daemon is gone: on networks that are all unicast its kernel refuses our beats.
-//! Not here: the failover after the verdict, for which a node must have had carrier for a deadtime
-//! (scenarios/reset-and-no-daemon-for-a-while).
+//! With unicast links, a host without a daemon rejects heartbeats with ICMP, so its peer need not wait for deadtime.
 use crate::pair::{HARESOURCES, kill, pair_over, signal};
 use rustix::process::Signal;
 use std::time::Duration;
@@ -14,7 +12,7 @@ fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
     let media = "ucast eth0 192.168.1.1\nucast eth0 192.168.1.2\n";
     let mut pair = pair_over(media, "off", HARESOURCES).with_times(120, 120);
     pair.up();
-    // First heart alone, then hands too, then the address: what a reset leaves is a machine without any of them.
+    // Remove the heart process, the hands process and the address in turn. A rebooted host has none of them.
     let hands = pair.alpha.hands();
     assert!(signal(&hands, Signal::STOP));
     pair.alpha.daemon().signal(Signal::KILL).unwrap();
@@ -27,5 +25,5 @@ fn a_machine_that_is_back_without_its_daemon_is_not_waited_for() {
     pair.alpha.sh("ip address delete 192.168.1.236/24 dev eth0");
     pair.wait("beta to declare alpha dead", |_| Ok(alpha().state == "dead"));
     let status = pair.beta.shown().to_string();
-    assert!(status.contains("no-daemon") && status.contains("no systoled runs there"), "{status}");
+    assert!(status.contains("no-daemon") && status.contains("systoled is not running there"), "{status}");
 }

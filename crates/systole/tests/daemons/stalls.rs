@@ -1,6 +1,7 @@
-//! Daemons that are stopped for a while, at random, and machines whose cores others eat: nothing moves that need not, nobody
-//! serves twice, and the service comes back by itself. The long forms are `make stalls`; what it prints begins with the
-//! order, so that one stop can be done again: `STALLS_SEED=7 STALLS_FIRST=431 STALLS=1`.
+//! Daemons that are frozen at random or starved of CPU: no needless failover, no split brain, and automatic recovery.
+//!
+//! `make stalls` runs the long versions and prints its parameters, so that one stall can be repeated: `STALLS_SEED=7
+//! STALLS_FIRST=431 STALLS=1`.
 mod many;
 mod plan;
 mod stop;
@@ -14,10 +15,10 @@ use std::time::{Duration, Instant};
 use systole_lab::{Process, Turn};
 use usage::Usage;
 
-/// The address stays for three seconds without its heart, and a node is dead after five.
+/// With this deadtime, an address outlives its heart process by three seconds.
 const DEADTIME: Duration = Duration::from_secs(5);
 
-/// A week of quiet, as hands writes it: verdicts come before deadtime where they may.
+/// Writes a history of punctual heartbeats, which enables failure detection before deadtime.
 fn knows(member: &Member, peer: &str) {
     let day = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() / 86_400;
     let lines: String = (day - 3..=day).map(|day| sealed(&format!("{peer} {day} 230 86400"))).collect();
@@ -26,7 +27,7 @@ fn knows(member: &Member, peer: &str) {
     std::fs::write(directory.join("silences"), lines).unwrap();
 }
 
-/// As in the state directory: the CRC of a line behind it.
+/// Appends the CRC that lines in the state directory have.
 fn sealed(text: &str) -> String {
     let mut sum = u32::MAX;
     for byte in text.bytes() {
@@ -38,7 +39,7 @@ fn sealed(text: &str) -> String {
     format!("{text} {:08x}\n", !sum)
 }
 
-/// Gives a pair, before its start, a longer deadtime and a past.
+/// Gives a pair a longer deadtime and a heartbeat history, before it starts.
 fn known(pair: Pair, deadtime: Duration) -> Pair {
     for (member, peer) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         let text = format!(
@@ -51,7 +52,7 @@ fn known(pair: Pair, deadtime: Duration) -> Pair {
     pair
 }
 
-/// A number that the command line gave.
+/// Reads a number from the environment.
 pub fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
@@ -59,7 +60,7 @@ pub fn number(name: &str, default: u64) -> u64 {
 #[test]
 fn random_stops_of_the_daemons_make_no_second_master_and_lose_no_service() {
     let _turn = Turn::take();
-    // One of the owner, long enough for a takeover, one of the standby, one of both; none of half a minute.
+    // This seed stalls the active node long enough for a failover, then the standby, then both.
     many::stops(many::Order { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME }, &|_, _| Ok(()));
 }
 
@@ -78,11 +79,11 @@ fn a_thousand_random_stops() {
     many::stops(order, &|plan, seen| seen.check_limits(plan, order.deadtime));
 }
 
-/// Both nodes have said, started and opened everything they will after so much of a long run.
+/// The warm-up time after which resource usage must stay constant.
 const WARM: Duration = Duration::from_secs(300);
 
-/// Four busy processes for each of two nodes, several on every core: nothing moves, nothing
-/// grows. `STARVED_EATERS=0` where something else keeps the cores as busy.
+/// Runs four busy loops per node, and asserts that nothing moves and resource usage does not grow. Set
+/// `STARVED_EATERS=0` if the machine is already loaded.
 fn starved_for(mut pair: Pair, span: Duration) {
     pair.up();
     let from = Instant::now();

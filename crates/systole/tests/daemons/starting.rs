@@ -1,5 +1,5 @@
-//! By which files a node starts under its unit: where they lie, none, wrong ones. A service that ran does not stay down for them.
-//! Not here: the rest of the unit (unit.rs).
+//! Starting under systemd with a relocated, missing or invalid configuration. An error in it must not keep a working
+//! service down.
 use crate::unit::throwaway::{self, Throwaway};
 use crate::unit::{AUTHKEYS, HA_CF, becomes, boot_beside, boot_without_files, good, property, run, said};
 
@@ -32,7 +32,7 @@ fn a_boot_passes_over_a_node_without_files_and_whoever_starts_it_hears_that_ther
     becomes(&systemd, "systoled", "ExecMainStatus", "78");
     becomes(&systemd, "systoled", "ActiveState", "inactive");
     assert_eq!((unit("Result").as_str(), unit("NRestarts").as_str()), ("success", "0"), "{}", said(&systemd));
-    assert!(said(&systemd).contains("/etc/ha.d holds none of"), "{}", said(&systemd));
+    assert!(said(&systemd).contains("no configuration in /etc/ha.d"), "{}", said(&systemd));
     let up = || ["running", "degraded"].contains(&shown(&systemd, "systemctl is-system-running").1.trim());
     assert!(throwaway::soon(up), "{}", shown(&systemd, "systemctl list-jobs").1);
 
@@ -71,7 +71,7 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
     let (code, text) = shown(&systemd, "systole restart --config-dir /etc");
     assert!(code == Some(1) && text.contains("the daemon reads /srv/ha, and not /etc"), "{text}");
 
-    // Back to the usual place, where nothing is yet: the next start would fail, so this one is not ended.
+    // The default directory is still empty. The next start would fail, so the restart is refused.
     good(&systemd, "rm /etc/systemd/system/systoled.service.d/override.conf");
     good(&systemd, "systemctl daemon-reload");
     let (code, text) = shown(&systemd, "systole restart");
@@ -92,15 +92,15 @@ fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_
     let typing_error = PATIENT.replace("deadtime 12", "deadtime soon");
     let in_status = |word: &str| shown(&systemd, "systole status").1.contains(word);
     for (name, text, mode, cause) in [
-        ("authkeys", AUTHKEYS, "644", "authkeys can be read by others"),
+        ("authkeys", AUTHKEYS, "644", "authkeys can be read by other users"),
         (
             "authkeys",
             "auth 2\n1 sha1 a-secret-of-the-test\n",
             "600",
-            "line 1 of /etc/ha.d/authkeys is wrong: `auth` names key 2",
+            "error in line 1 of /etc/ha.d/authkeys: `auth` refers to key 2",
         ),
-        ("haresources", "thrwaway haproxy\n", "644", "line 1 of /etc/ha.d/haresources is wrong"),
-        ("ha.cf", typing_error.as_str(), "644", "line 3 of /etc/ha.d/ha.cf is wrong"),
+        ("haresources", "thrwaway haproxy\n", "644", "error in line 1 of /etc/ha.d/haresources"),
+        ("ha.cf", typing_error.as_str(), "644", "error in line 3 of /etc/ha.d/ha.cf"),
     ] {
         let file = format!("/etc/ha.d/{name}");
         let good_one = std::fs::read_to_string(systemd.path(&file)).unwrap();
@@ -109,34 +109,34 @@ fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_
         good(&systemd, "systemctl start systoled");
         assert_eq!(unit("ActiveState"), "active", "{cause}\n{}", said(&systemd));
         assert!(throwaway::soon(|| in_status(cause)), "{cause}\n{}", shown(&systemd, "systole status").1);
-        let told = || said(&systemd).lines().filter(|l| l.contains("accepted last") && l.contains(cause)).count();
+        let told = || said(&systemd).lines().filter(|l| l.contains("uses its last valid") && l.contains(cause)).count();
         assert!(throwaway::soon(|| told() == 2), "on stderr and in the log: {cause}\n{}", said(&systemd));
         let (code, why) = shown(&systemd, "systole reload");
-        assert!(code == Some(1) && why.contains("the files have errors"), "{why}");
+        assert!(code == Some(1) && why.contains("the configuration has errors"), "{why}");
         write(&systemd, &file, &good_one, if name == "authkeys" { "600" } else { "644" });
     }
     becomes(&systemd, "haproxy", "ActiveState", "active");
     good(&systemd, "systole reload");
     let repaired = || {
         let (code, text) = shown(&systemd, "systole status");
-        matches!(code, Some(0 | 1)) && !text.contains("accepted last")
+        matches!(code, Some(0 | 1)) && !text.contains("uses its last valid")
     };
     assert!(throwaway::soon(repaired), "{}", shown(&systemd, "systole status").1);
 
-    // One is gone, and nobody types anything: a killed daemon comes back.
+    // A killed daemon comes back by itself even if one file is missing.
     good(&systemd, "rm /etc/ha.d/haresources");
     good(&systemd, &format!("kill -KILL {}", unit("MainPID")));
     assert!(throwaway::soon(|| in_status("/etc/ha.d/haresources is missing")), "{}", said(&systemd));
     becomes(&systemd, "haproxy", "ActiveState", "active");
 
-    // An administrator who takes all of them away wants no node here.
+    // Removing all the files disables the node.
     good(&systemd, "systemctl stop systoled");
     good(&systemd, "rm -r /etc/ha.d");
     assert!(!run(&systemd, "systemctl start systoled").status.success());
     assert_eq!(unit("ExecMainStatus"), "6");
 }
 
-/// In the place of the kernel, which would bring a device.
+/// A mock modprobe that creates the watchdog device.
 const MODPROBE: &str = "#!/bin/sh\n[ \"$1\" = softdog ] && mkfifo /run/watchdog && cat <>/run/watchdog >/run/fed 2>&1 &\n\
                         until [ -e /run/fed ]; do sleep 0.01; done\n";
 

@@ -1,6 +1,5 @@
-//! The real daemon on a state directory that is full, read-only, removed, set back, damaged (faults D1, D2, D3, D6).
-//! Not here: every crash point of every write (crates/systole/src/state/tests.rs). A disk that answers with EIO is there
-//! too: the kernel gives none without a device that fails.
+//! The daemon with a state directory that is full, read-only, deleted, restored or damaged. Crash points and I/O errors
+//! are covered by the unit tests of the state store.
 use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
 use std::time::{Duration, Instant};
 
@@ -14,7 +13,7 @@ fn pair() -> Pair {
     pair
 }
 
-/// As the machine sees it; empty when it is not there.
+/// Returns a state file in base64, or an empty string if it is missing.
 fn content(member: &Member, name: &str) -> String {
     member.sh(&format!("cat {STATE}/{name} 2>/dev/null | base64; true"))
 }
@@ -36,7 +35,11 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
         pair.wait_for_log(member, &format!("cannot write to {STATE}: hb_generation: {why}"));
         pair.wait("a word in the status", |_| {
             let status = member.systole(&["status"]);
-            let told = status.out.lines().filter(|line| line.contains(why) && line.contains("ree or mend")).count();
+            let told = status
+                .out
+                .lines()
+                .filter(|line| line.contains(why) && line.contains("Free disk space or repair"))
+                .count();
             Ok(status.code() == Some(1) && told == 1)
         });
     }
@@ -44,7 +47,7 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
     assert_eq!(moved.code(), Some(0), "{}{}", moved.err, pair.logs());
     pair.settled("beta");
     pair.never_two(from);
-    // Somebody makes room: nothing has to be started again.
+    // Freeing space is enough, without a restart.
     pair.alpha.sh(&format!("rm {STATE}/fill; mount -o remount,size=1m {STATE}"));
     pair.beta.sh(&format!("mount -o remount,rw {STATE}"));
     pair.wait("all files of both", |pair| {
@@ -73,13 +76,13 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     pair.wait("the files again", |pair| Ok(FILES.iter().all(|name| !content(&pair.alpha, name).is_empty())));
     assert_eq!((content(&pair.alpha, "hb_uuid"), generation(&pair.alpha)), (uuid.clone(), first));
     pair.wait("a word about it", |pair| {
-        Ok(pair.alpha.said().contains("Did somebody remove or restore the directory?"))
+        Ok(pair.alpha.said().contains("Was the directory deleted or restored from a backup?"))
     });
-    // A backup of a former day.
+    // Imitate restoring an old backup.
     pair.alpha.sh(&format!("rm {STATE}/life; printf '%15d\\n' 900 >{STATE}/hb_generation"));
     pair.wait("the generation in force", |pair| Ok(generation(&pair.alpha) == first));
     pair.undisturbed("alpha", from);
-    // And a restart right after the removal: the clock makes it grow, the identity is a new one.
+    // After a restart without state, the generation still grows because it is based on the clock.
     pair.beta.stop();
     let last = generation(&pair.beta);
     assert!(last > 0, "{}", pair.logs());

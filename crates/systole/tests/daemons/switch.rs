@@ -1,12 +1,11 @@
-//! A switch that loses frames and shows its lights all the same, while the null-modem lives: the service is where clients reach it,
-//! and nothing moves for a fault that no move would mend.
-//! Not here: who is asked for that (hands, network/neighbours), the same in virtual time (scenarios/switch-*).
+//! A switch port that drops frames while its link and the serial link stay up. The service moves to the node that
+//! clients can reach, and only if that helps.
 use crate::pair::{HARESOURCES, Member, Pair, pair};
 use serde_json::json;
 use std::time::Instant;
 use systole_lab::Client;
 
-/// A running pair, the browser, and a router that both ask; the browser is the third voice beside it.
+/// Returns a running pair and its router. Both nodes probe the router and the client.
 fn with_router() -> (Pair, Client) {
     // A move that waited for deadtime would come too late for the test.
     let mut pair = pair("off", HARESOURCES).with_times(120, 120);
@@ -32,10 +31,10 @@ fn five_heartbeats(pair: &Pair, link: &str) {
     (0..5).for_each(|_| pair.wait_for_heartbeat(link));
 }
 
-/// The service follows the clients, once, and stays there when the switch is mended.
+/// Asserts that the group moves to beta once, and stays there after the switch is repaired.
 fn moves_once(pair: &Pair, from: Instant, mend: impl FnOnce(&Pair)) {
     pair.settled("beta");
-    pair.wait_for_log(&pair.beta, "released by alpha, which no neighbour on its network answers");
+    pair.wait_for_log(&pair.beta, "released by alpha, which reaches no neighbour on the service network");
     mend(pair);
     five_heartbeats(pair, "eth0");
     pair.settled("beta");

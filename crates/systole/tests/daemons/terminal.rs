@@ -1,15 +1,17 @@
-//! What a person reads in a terminal at night, from real daemons: names, since when, what is waited for, the history.
-//! Not here: notices (night), the page (web).
+//! Terminal output from real daemons: group names, uptimes, reasons for waiting, and the history.
 use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
 use crate::services::wait_until_monitored;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// When the present period of the first group began, if that node knows it exactly: between these two moments.
+/// Returns bounds on when the first group's current uptime or outage began, if the node knows it exactly.
 fn began(member: &Member) -> Option<(Instant, Instant)> {
     let asked = Instant::now();
     let period = &crate::asked::status(&member.node)["groups"][0]["period"];
-    let age = Duration::from_millis(period["for_ms"].as_u64().filter(|_| period["exact"] == true)?);
+    if period["exact"] != true {
+        return None;
+    }
+    let age = Duration::from_millis(period["for_ms"].as_u64()?);
     Some((asked - age, Instant::now() - age))
 }
 
@@ -41,8 +43,10 @@ fn since_when_outlives_the_daemon_and_reaches_a_node_that_comes_later() {
     assert_eq!(shown["groups"][0]["name"], "Büro Süd");
     assert_eq!(shown["nodes"][0]["version"].as_str().unwrap(), shown["version"]);
     assert_eq!(pair.beta.systole(&["move", "BÜRO SÜD", "beta"]).out, "Büro Süd runs on beta\n");
-    let page = says(&pair, &pair.beta, "  Büro Süd  on beta  home alpha  since ");
-    assert!(!page.contains("IPaddr2"), "{page}");
+    let page = says(&pair, &pair.beta, "Büro Süd runs on beta since");
+    let verbose = pair.beta.systole(&["status", "--verbose"]).out;
+    assert!(verbose.contains("  Büro Süd  on beta  home node alpha  since "), "{verbose}");
+    assert!(!page.contains("IPaddr2") && !verbose.contains("IPaddr2"), "{page}{verbose}");
 }
 
 /// Waits until `status` has these words, and gives the page.
@@ -61,21 +65,24 @@ fn a_node_that_starts_alone_says_what_it_waits_for_and_need_not_wait() {
     let mut pair = pair("off", &format!("{HARESOURCES}#@ name=shop\n"));
     pair.edit(|ha_cf| ha_cf.replace("initdead 4", "initdead 600").replace("serial /dev/ttyS0\n", ""));
     pair.beta.start();
-    let until = ", unless alpha is heard; if you know that alpha is off: systole takeover --now";
+    let until = ", unless alpha responds first; if you know that alpha is off, run: systole takeover --now";
     assert!(says(&pair, &pair.beta, until).contains("down for at least"));
     let waited = pair.beta.systole(&["takeover", "--timeout", "3"]);
-    assert!(waited.err.starts_with("shop waits: this node takes it at ") && waited.err.contains(until), "{waited:?}");
+    assert!(
+        waited.err.starts_with("shop is waiting to start: this node will start it at") && waited.err.contains(until),
+        "{waited:?}"
+    );
     assert_eq!(pair.beta.systole(&["takeover", "--now"]).out, "shop runs on beta\n");
     pair.settled("beta");
 
-    // This operator is wrong: beta is on, and only not heard.
+    // Here the operator is wrong: beta is up, and only its heartbeats are lost.
     let from = Instant::now();
     pair.edit(|ha_cf| ha_cf.replace("udpport 694", "udpport 695"));
     pair.alpha.start();
-    says(&pair, &pair.alpha, "unless beta is heard");
+    says(&pair, &pair.alpha, "unless beta responds first");
     let refused = pair.alpha.systole(&["takeover", "--now"]);
-    // Which sentence it is depends on whether the wire had answered before the command came.
-    let causes = ["another machine has its address", "answers for 192.168.1.236"];
+    // The message depends on whether the ARP reply arrived before the command.
+    let causes = ["another host has the service address", "answers for 192.168.1.236"];
     assert!(refused.code() == Some(1) && causes.iter().any(|cause| refused.err.contains(cause)), "{refused:?}");
     pair.undisturbed("beta", from);
 }
@@ -119,14 +126,14 @@ fn fifty_groups_fit_a_screen_and_their_takeover_a_few_lines() {
     pair.alpha.start();
     says(&pair, &pair.alpha, "50 groups  on alpha");
     pair.beta.start();
-    let page = says(&pair, &pair.beta, "50 groups  on alpha  at home  since ");
+    let page = says(&pair, &pair.beta, "Groups:    50 on alpha:");
     assert!(page.lines().count() < 24 && page.matches("site142").count() == 1);
     pair.both_active();
     pair.alpha.power_cut();
     says(&pair, &pair.beta, "50 groups  on beta");
     let history = pair.beta.systole(&["history", "--last", "5"]).out;
     println!("{history}");
-    let story = ["alpha is dead: ", "47 more) runs on beta", "alpha is dead, or out of reach"];
+    let story = ["alpha is dead: ", "47 more) runs on beta", "alpha is dead or unreachable"];
     assert!(story.map(|words| history.find(words).unwrap()).is_sorted());
 
     let on_a_phone = |keys: &str, command: &str| {
@@ -150,11 +157,11 @@ fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);
     pair.prober = systole_lab::Prober::default();
-    // Its main process goes on, so it does not stand still.
+    // The main process keeps running, so the server does not count as frozen.
     let main = pair.alpha.apache_main();
     let workers: Vec<u32> = pair.alpha.apache().into_iter().filter(|pid| *pid != main).collect();
     assert!(signal(&workers, Signal::STOP));
-    let page = says(&pair, &pair.alpha, "apache2 runs, but not as it should: no answer from ");
+    let page = says(&pair, &pair.alpha, "apache2 is running but unhealthy: no answer from ");
     assert!(page.contains("alpha: degraded"));
     assert!(signal(&workers, Signal::CONT));
     says(&pair, &pair.alpha, "everything is fine");

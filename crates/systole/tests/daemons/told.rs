@@ -1,12 +1,11 @@
-//! What somebody is told who is woken at night: by how it stands, once, and by one of the two machines.
-//! Not here: the history and the drill (night.rs), ways that do not take a notice (hands/notices/tests.rs).
+//! Notifications from a real pair: each event is reported once, by one node, with its impact first.
 use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair_over, signal};
 use crate::terminal::says;
 use rustix::process::Signal;
 use std::time::Duration;
 use systole_lab::Status;
 
-/// Each notice ends with a line that no notice has.
+/// A script that appends each notification and a separator line to a file.
 const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
 
 /// How long a node waits for its peer to send a notification that both could send.
@@ -59,7 +58,7 @@ fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> Pair 
     pair
 }
 
-/// Apache starts there no more; one that runs goes on.
+/// Breaks Apache's configuration, which does not affect a running server.
 fn spoil(member: &Member) {
     let spoilt = member.node.sh("echo NoSuchWord >>/etc/apache2/apache2.conf").unwrap();
     assert_eq!(spoilt.code(), Some(0), "{}", spoilt.err);
@@ -69,7 +68,7 @@ fn mend(member: &Member) {
     member.node.sh("sed -i /NoSuchWord/d /etc/apache2/apache2.conf").unwrap().ok("sed").unwrap();
 }
 
-/// The last notice in whose first line these words stand.
+/// Waits for a notification whose title contains `title`, and returns the last one.
 fn told(pair: &Pair, title: &str) -> String {
     let found = |pair: &Pair| {
         let all = [notices(&pair.alpha), notices(&pair.beta)].concat();
@@ -95,10 +94,10 @@ fn a_standby_that_could_not_start_the_shop_is_found_by_day() {
     let pair = shop_with_preflight(MEDIA, "off", Duration::from_secs(1));
     says(&pair, &pair.beta, "everything is fine");
     spoil(&pair.beta);
-    let notice = told(&pair, "beta: apache2 of shop could not be started here, should this node have to take over: ");
+    let notice = told(&pair, "beta: apache2 of shop would fail to start on this node in a failover: ");
     assert!(notice.contains("Invalid command 'NoSuchWord'"), "{notice}");
     let status = pair.beta.systole(&["status"]);
-    assert!(status.code() == Some(1) && status.out.contains("could not be started here"), "{status:?}");
+    assert!(status.code() == Some(1) && status.out.contains("would fail to start on this node"), "{status:?}");
     mend(&pair.beta);
     pair.wait("beta to be well", |pair| Ok(pair.beta.systole(&["status"]).code() == Some(0)));
     pair.settled("alpha");
@@ -138,10 +137,10 @@ fn after_a_split_people_are_told_how_long_both_had_it() {
     pair.alpha.node.silence(true).unwrap();
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
     told(&pair, "shop: taken over by beta");
-    says(&pair, &pair.beta, "node alpha is dead, or out of reach");
+    says(&pair, &pair.beta, "node alpha is dead or unreachable");
     pair.wait_until_started(&pair.beta);
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
-    let notice = told(&pair, "shop ran on both machines for ");
+    let notice = told(&pair, "shop ran on both nodes for ");
     assert!(notice.contains("compare what was written on both"), "{notice}");
 }

@@ -1,5 +1,4 @@
-//! The unit of the package under a real systemd: bad files, the start, the death of heart, the stop.
-//! Not here: what two nodes do to each other (cluster.rs).
+//! The packaged unit under a real systemd: invalid configuration, start, crash, restart and stop.
 #[path = "../../src/hands/agent/systemd/tests/throwaway.rs"]
 pub mod throwaway;
 
@@ -12,7 +11,7 @@ pub const HA_CF: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nud
 
 pub const AUTHKEYS: &str = "auth 1\n1 sha1 a-secret-of-the-test\n";
 
-/// Of the machine's own units the test wants none. A stop that waits for a deadline of ours (60 s) is a failed stop.
+/// Drops the default dependencies. The stop timeout is below Systole's own 60 s, so a stop that waits for that fails.
 const DROP_IN: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardError=append:/run/said\nTimeoutStopSec=40\n";
 
 /// What the resources of the tests run.
@@ -68,7 +67,7 @@ pub fn good(systemd: &Throwaway, line: &str) {
     assert!(ended.status.success(), "{line}: {ended:?}\n{}", said(systemd));
 }
 
-/// What the daemon said: before it had its files, and after.
+/// Returns the daemon's stderr followed by its log file.
 pub fn said(systemd: &Throwaway) -> String {
     let text = |path: &str| std::fs::read_to_string(systemd.path(path)).unwrap_or_default();
     format!("{}{}", text("/run/said"), text("/var/log/ha-log"))
@@ -109,12 +108,12 @@ fn the_node_lives_and_ends_as_its_unit_says() {
     becomes(&systemd, "haproxy", "ActiveState", "active");
     let second = (unit("MainPID"), property(&systemd, "haproxy", "InvocationID"));
     assert!(first.0 != second.0 && first.1 != second.1, "{first:?} {second:?}\n{}", said(&systemd));
-    assert!(said(&systemd).contains("Everything is released."), "{}", said(&systemd));
+    assert!(said(&systemd).contains("All resources are stopped."), "{}", said(&systemd));
 
-    // What somebody ends besides us is seen by systemd's word, counted, and started again.
+    // A unit that is stopped from outside counts as failed and is restarted.
     for (how, why) in [
-        ("systemctl stop haproxy", "was stopped, and not by this program"),
-        ("systemctl kill -sKILL haproxy", "has ended: signal"),
+        ("systemctl stop haproxy", "was stopped outside Systole"),
+        ("systemctl kill -sKILL haproxy", "exited with result 'signal'"),
     ] {
         let before = property(&systemd, "haproxy", "InvocationID");
         good(&systemd, how);
@@ -143,7 +142,7 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     becomes(&systemd, "haproxy", "ActiveState", "active");
 
     let first = property(&systemd, "haproxy", "InvocationID");
-    // The first two wait until it is there again; systemd, which does that itself, cannot.
+    // The first two commands wait for the new daemon. `systemctl reload` cannot, because systemd starts it.
     for (times, how) in [(1, "systole restart"), (2, "systole reload"), (3, "systemctl reload systoled")] {
         let before = unit("MainPID");
         good(&systemd, how);
@@ -161,11 +160,11 @@ fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
     assert_eq!(property(&systemd, "haproxy", "ActiveState"), "inactive");
 }
 
-/// Debian's init scripts are like this one: they hand the word on to systemctl, which waits for the job.
+/// Like Debian's init scripts, this one calls systemctl, which waits for the job.
 const SCRIPT: &str = "#!/bin/sh\ncase $1 in\nstart | stop) exec systemctl $1 haproxy ;;\n\
                       status) if systemctl -q is-active haproxy; then echo running; else echo stopped; exit 3; fi ;;\nesac\n";
 
-/// Nothing of this machine may go down, so here a reboot ends where all units are stopped.
+/// A reboot target that only stops the units, so that the test machine stays up.
 const REBOOT: &str = "[Unit]\nDefaultDependencies=no\nRequires=shutdown.target\nAfter=shutdown.target\n";
 const GOES_DOWN: &str = "[Unit]\nConflicts=shutdown.target\nBefore=shutdown.target\n";
 
@@ -188,7 +187,7 @@ fn neither_stop_nor_reboot_waits_for_a_script_that_waits_for_it() {
         good(&systemd, how);
         let text = said(&systemd);
         assert_eq!(text.matches("All HA resources relinquished.").count(), released + 1, "{how}\n{text}");
-        assert!(!text.contains("Heart is gone"), "{how}\n{text}");
+        assert!(!text.contains("The heart process exited unexpectedly"), "{how}\n{text}");
     }
 }
 
@@ -238,13 +237,13 @@ fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
     becomes(&systemd, "systoled", "ActiveState", "inactive");
     let text = said(&systemd);
     let at = |words: &str| text.find(words).unwrap_or_else(|| panic!("never said: {words}\n{}", both()));
-    assert!(at("Asked by logind") < at("Nothing of resource group"), "{text}");
+    assert!(at("Request from logind") < at("Nothing of resource group"), "{text}");
     assert!(at("Nothing of resource group") < at("Heartbeat shutdown in progress"), "{text}");
     assert!(!text.contains("(this node is shutting down"), "{text}");
     assert!(throwaway::soon(|| has("/run/other", "Acquiring resource group")), "{}", both());
 }
 
-/// A named pipe in the place of the device, and somebody who keeps it open and writes down what it gets.
+/// Reads the named pipe that replaces the watchdog device, and logs what is written to it.
 const READER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nStandardOutput=append:/run/fed\n\
                       ExecStart=/bin/sh -c 'exec cat <>/run/watchdog'\n";
 
@@ -260,7 +259,7 @@ fn the_watchdog_is_fed_while_heart_lives_and_closed_when_it_ends_well() {
     let fed = || std::fs::read(systemd.path("/run/fed")).unwrap_or_default();
     assert!(throwaway::soon(|| fed().len() >= 2), "{}", said(&systemd));
 
-    // Killed, it leaves the machine to its fate; the next one is there before that.
+    // A killed daemon leaves the watchdog armed, and its successor feeds it in time.
     good(&systemd, &format!("kill -KILL {}", property(&systemd, "systoled", "MainPID")));
     becomes(&systemd, "systoled", "NRestarts", "1");
     let before = fed().len();
@@ -297,7 +296,11 @@ fn the_page_is_served_where_ha_cf_says_and_by_nobody_with_rights() {
     // Both nodes have the same file, so one of the two addresses is never here.
     write("#@ web 192.168.1.1:6942 192.168.1.2:6942\n");
     good(&systemd, "systole reload");
-    assert!(throwaway::soon(|| said(&systemd).contains("browsers must know a word")), "{}", said(&systemd));
+    assert!(
+        throwaway::soon(|| said(&systemd).contains("access from other hosts requires a token")),
+        "{}",
+        said(&systemd)
+    );
     std::fs::write(systemd.path("/etc/ha.d/webtoken"), format!("{word}\n")).unwrap();
     good(&systemd, "chmod 600 /etc/ha.d/webtoken");
     good(&systemd, "systole reload");

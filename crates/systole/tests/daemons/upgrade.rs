@@ -1,6 +1,5 @@
-//! Machines are upgraded one by one: each released version beside today's, either way round, and the change itself, seen by a
-//! browser. On two machines of the lab. `make test-full` and `make upgrade` build those versions and say where they are.
-//! Not here: packages (packaging/test-upgrade.sh), recordings (systole-recording).
+//! Rolling upgrades: each released version paired with the current one in both roles, and the upgrade itself under
+//! client load. `make test-full` and `make upgrade` build the released versions.
 
 mod files;
 mod stores;
@@ -37,7 +36,7 @@ fn state(member: &Member, file: &str) -> Vec<u8> {
     std::fs::read(member.node.disk(STATE).join(file)).unwrap()
 }
 
-/// Its daemon ends and another version follows it.
+/// Installs and starts another version on a stopped node, and checks that its identity is kept.
 fn upgrade(member: &mut Member, program: &str) {
     let (uuid, life) = (state(member, "hb_uuid"), state(member, "hb_generation"));
     install(member, program);
@@ -53,7 +52,7 @@ fn the_history_names_a_peer_whose_version_keeps_none() {
     install(&pair.beta, &released()[0]);
     pair.up();
     let told = pair.alpha.systole(&["history"]);
-    let missing = "missing is the part of beta: beta runs an earlier version";
+    let missing = "the events of beta are missing: beta runs an earlier version";
     assert!(told.code() == Some(0) && told.out.contains(missing), "{told:?}");
     assert!(told.out.contains("192.168.1.236 runs on alpha"), "{told:?}");
 }
@@ -93,7 +92,7 @@ fn change_over(released: &str) {
     pair.beta.stop();
     upgrade(&mut pair.beta, TODAY);
     pair.both_active();
-    // The owner ends by plan, and leaves all that runs there to the next version.
+    // The active node restarts, and the next version adopts its services.
     pair.when_ready(&pair.alpha, &["restart", "--within", "30"]);
     let ended = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(ended.is_some_and(|status| status.success()), "{ended:?}\n{}", pair.logs());
@@ -104,7 +103,7 @@ fn change_over(released: &str) {
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
 }
 
-/// The owner loses its power, comes back, gets its group home, and gives it away by command.
+/// Runs a failover, a failback, two switchovers and a shutdown on a mixed pair.
 fn live_together(alpha: &str, beta: &str) {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     install(&pair.alpha, alpha);
@@ -141,7 +140,7 @@ fn todays_version_owns_beside_a_released_one() {
     released().iter().for_each(|released| live_together(TODAY, released));
 }
 
-/// These versions refuse that line, so it stands only on the node that was upgraded.
+/// These versions reject `#@ witness`, so only the upgraded node has it.
 #[test]
 #[ignore = "make upgrade"]
 fn beside_a_released_version_no_witness_is_waited_for() {
@@ -184,7 +183,7 @@ fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
     }
 }
 
-/// What `check` makes of the files of a machine: what all nodes must have in common, as a number; nothing where it refuses them.
+/// Returns the configuration digest that `program` computes, or `None` if it rejects the configuration.
 fn meant(member: &Member, program: &str) -> Option<u64> {
     let said = member.node.run(&[program, "check", "--format", "json"]).unwrap().out;
     let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();

@@ -1,5 +1,5 @@
-//! `warm=yes` on two machines of the lab with real Apache: it runs on both, only the address moves, and who lacks it does
-//! not take. Not here: counting in virtual time (core, scenarios/warm-*).
+//! `warm=yes` with real Apache: it runs on both nodes, only the address moves, and a node without it does not take
+//! over.
 use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, pair, patient_pair, signal};
 use rustix::process::Signal;
 use std::time::Instant;
@@ -15,9 +15,9 @@ fn warm_pair(more: &str) -> Pair {
 fn only_the_address_moves() {
     let mut pair = warm_pair("");
     let [alpha, beta] = pair.both().map(Member::apache_main);
-    let text = pair.alpha.systole(&["status"]);
+    let text = pair.alpha.systole(&["status", "--verbose"]);
     assert_eq!(text.code(), Some(0), "{}", text.out);
-    assert!(text.out.contains("warm on every node: alpha: serves, beta: ready"), "{}", text.out);
+    assert!(text.out.contains("warm services: alpha: active, beta: ready"), "{}", text.out);
     for (to, from) in [("beta", "alpha"), ("alpha", "beta")] {
         let asked = Instant::now();
         let member = if from == "alpha" { &pair.alpha } else { &pair.beta };
@@ -27,7 +27,7 @@ fn only_the_address_moves() {
         pair.never_two(asked);
     }
     assert_eq!(pair.both().map(Member::apache_main), [alpha, beta], "no Apache was touched");
-    // The end of a node, and its sudden end.
+    // A clean shutdown, and then a power failure.
     let asked = Instant::now();
     pair.alpha.stop();
     pair.settled("beta");
@@ -66,14 +66,16 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     assert_eq!(refused.code(), Some(1), "{}{}", refused.out, refused.err);
     pair.wait("beta to say why", |pair| {
         let text = pair.beta.systole(&["status"]).out;
-        Ok(text.contains("beta: not running") && text.contains("3 failures here"))
+        Ok(text.contains("beta: not running") && text.contains("3 failures on this node"))
     });
     pair.undisturbed("alpha", from);
-    // Where nobody serves it is tried with its address, and lets go of that again.
+    // With no active node, beta tries a start with the address, and releases it when that fails.
     pair.beta.spoil(true);
     let cleaned = pair.beta.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
-    pair.wait("another failure", |pair| Ok(pair.beta.said().contains("could not be made ready here")));
+    pair.wait("another failure", |pair| {
+        Ok(pair.beta.said().contains("its warm services failed to start on this node"))
+    });
     pair.alpha.power_cut();
     pair.wait("beta to know it", |pair| Ok(pair.beta.sees("alpha") == "dead"));
     pair.wait("beta to let go of the address again", |pair| {
@@ -112,7 +114,7 @@ fn a_hung_service_on_the_standby_is_seen_there() {
         let now = pair.beta.apache();
         Ok(!now.is_empty() && now.iter().all(|pid| !before.contains(pid)) && pair.beta.ready())
     });
-    pair.wait_for_log(&pair.beta, "no answer from http://127.0.0.1:80/ within 3s, twice");
+    pair.wait_for_log(&pair.beta, "no answer from http://127.0.0.1:80/ within 3s (2 checks in a row)");
     pair.undisturbed("alpha", from);
     pair.wait("the pages go on", |pair| Ok(pair.prober.look(|seen| seen.steady(from, "alpha", 50))));
 }
@@ -127,7 +129,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
         let text = std::fs::read_to_string(&ports).unwrap();
         std::fs::write(&ports, text.replace("Listen 80\n", &format!("Listen {ADDRESS}:80\n"))).unwrap();
     }
-    // Of two that begin at once the quicker one takes it, and it goes home to nobody who could not start it before.
+    // Start alpha first. Otherwise the faster node would win, and the group could not fail back.
     pair.alpha.start();
     pair.settled("alpha");
     pair.beta.start();
@@ -138,7 +140,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
     pair.page("beta", cut);
     pair.settled("beta");
     pair.never_two(cut);
-    // As it says.
+    // Apply the suggested fix.
     pair.alpha.node.power_on().unwrap();
     pair.alpha.sh("sysctl -w net.ipv4.ip_nonlocal_bind=1");
     pair.alpha.start();

@@ -1,5 +1,4 @@
-//! `systole web` beside a real pair, with a real browser, real proxies and a real Prometheus.
-//! Not here: single answers (ctl/web/tests.rs).
+//! `systole web` on a real pair, with a real browser, proxies and Prometheus.
 
 use crate::browser::{Browser, WORD, serve};
 use crate::pair::{HARESOURCES, Pair, pair, pair_over, write};
@@ -21,7 +20,7 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
     });
     assert_eq!(browser.run("return document.documentElement.scrollWidth"), 360);
 
-    // The clock goes on, and a screen reader has nothing to say about it.
+    // Updating the clock must not trigger a screen reader.
     let watch = "window.spoken = 0; new MutationObserver(() => spoken++)\
                  .observe(document.querySelector('[role=status]'), { subtree: true, childList: true, characterData: true })";
     assert_eq!(browser.run(&format!("{watch}; window.before = last.time; return before !== undefined")), true);
@@ -29,7 +28,7 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
     assert_eq!(browser.run("return spoken"), 0);
 
     pair.alpha.power_cut();
-    browser.shows(&pair, &["shop runs on beta", "Seen from beta", "alpha is dead, or out of reach"]);
+    browser.shows(&pair, &["shop runs on beta", "Seen from beta", "alpha is dead or unreachable"]);
     assert_eq!(browser.run("return [document.title, spoken > 0].join()"), "! shop runs on beta,true");
     pair.beta.power_cut();
     browser.shows(&pair, &["No answer from 192.168.1.236", "Page of alpha"]);
@@ -87,7 +86,7 @@ fn prometheus_reads_both_nodes_and_calls_when_nobody_serves() {
     });
 }
 
-/// What a real HAProxy on the client's side makes of both, by the word in the address and by the header that others want.
+/// HAProxy checks both nodes, with the token in the URL and in a header.
 #[test]
 fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
     require_program("haproxy");
@@ -129,13 +128,13 @@ fn prometheus_calls_when_two_serve() {
     calls(pair, "SystoleTwoServe", crate::wire::filter);
 }
 
-/// A real Prometheus with the rules of the package sees that harm.
+/// Asserts that Prometheus, with the packaged rules, fires `alert` after `harm`.
 fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
     ["prometheus", "promtool"].into_iter().for_each(require_program);
     pair.up();
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/monitoring/systole.rules.yml");
-    // Nobody waits for a minute in a test: the conditions are those of the package, without their patience.
+    // Remove the rules' `for:` delays to keep the test short.
     let rules: String = std::fs::read_to_string(rules)
         .unwrap()
         .lines()

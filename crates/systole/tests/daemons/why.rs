@@ -1,5 +1,4 @@
-//! `systole why` after a power cut, a planned move and the death of hands, on two machines of the lab with real Apache.
-//! Not here: its words (ctl/why), how long anything may take (benches).
+//! `systole why` after a power failure, a switchover and a crash of the hands process.
 use crate::pair::{HARESOURCES, Member, Pair, kill, pair};
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -39,7 +38,7 @@ fn silence(pair: &Pair) -> Option<Duration> {
 #[test]
 fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let mut pair = pair("off", HARESOURCES);
-    // Without the cable that would tell of it.
+    // Cut the serial link, which would signal the power failure.
     pair.cable.cut();
     pair.up();
     let earliest_beat = Instant::now() - silence(&pair).unwrap();
@@ -56,7 +55,7 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     assert_eq!(names(&taken), [&way[..], &work[..]].concat(), "{taken:#}");
     assert_eq!((&taken["from"], &taken["outcome"]), (&"alpha".into(), &"done".into()), "{taken:#}");
 
-    assert!(at(&taken, "verdict") >= 400.0, "no sooner than a pulse allows: {taken:#}");
+    assert!(at(&taken, "verdict") >= 400.0, "no sooner than the host probe allows: {taken:#}");
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
     // The times count from the last heartbeat, and lie between the moments at which the test saw the states before and after.
@@ -71,13 +70,13 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let text = pair.beta.systole(&["why"]);
     println!("{}", text.out);
     assert_eq!(text.code(), Some(0), "{}", text.err);
-    for said in ["runs here, on beta", "Taken here from alpha on 2", "verdict: alpha is dead", "apache2 started, in "] {
+    for said in ["runs here, on beta", "Taken over from alpha on 2", "alpha declared dead", "apache2 started, in "] {
         assert!(text.out.contains(said), "{said}\n{}", text.out);
     }
     let unknown = pair.beta.systole(&["why", "web"]);
     assert!(unknown.code() == Some(1) && unknown.err.contains("the groups are 192.168.1.236"), "{}", unknown.err);
 
-    // Hands may die; the story stays once it is written, which is delayed to batch the writes.
+    // The record survives a crash of the hands process once it is on disk. Writes are delayed to batch them.
     pair.wait("the decision on disk", |pair| {
         Ok(pair.beta.node.sh("grep -q answered /run/systole/decisions")?.code() == Some(0))
     });
@@ -102,7 +101,7 @@ fn a_planned_move_is_told_on_both_sides() {
     println!("{}{}", pair.alpha.systole(&["why"]).out, pair.beta.systole(&["why"]).out);
     let text = pair.alpha.systole(&["why", KEY]).out;
     assert!(
-        text.contains("runs on beta. Not on alpha") && text.contains("asked for by the operator, to beta"),
+        text.contains("runs on beta. Inactive on alpha") && text.contains("requested by an operator, to beta"),
         "{text}"
     );
 }
@@ -145,7 +144,7 @@ fn a_group_is_called_by_its_name_its_address_or_its_service_and_top_draws_it() {
     let nobody = pair.alpha.systole(&["move", "mysql", "beta"]);
     assert!(nobody.code() == Some(1) && nobody.err.contains("no group is called \"mysql\""), "{nobody:?}");
 
-    // The end of its own input is a key to `script`, so that has none.
+    // `script` treats EOF on its input as a key press, so give it a FIFO that stays open.
     let terminal = "mkfifo /run/keys && exec 3<>/run/keys && script -qec 'systole top --count 2' /dev/null <&3";
     let drawn = pair.alpha.node.sh(terminal).unwrap();
     assert!(drawn.code() == Some(0) && drawn.out.matches("everything is fine").count() == 2, "{drawn:?}");

@@ -1,11 +1,10 @@
-//! Beats that are filtered while everything else passes, on two machines of the lab: the wire is asked, and nobody takes
-//! what still answers. Not here: the same in virtual time (scenarios/filtered-*).
+//! A firewall drops only the heartbeats. The ARP probe finds the service address in use, so there is no failover.
 use crate::pair::{HARESOURCES, Member, Pair, pair};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 use systole_lab::status::Group;
 
-/// Everything of the port of the beats is eaten, as by a wrong rule; pages and neighbours pass.
+/// Drops everything on the heartbeat port, like a wrong firewall rule.
 const FILTER: &str = "nft 'add table ip wrong; add chain ip wrong in { type filter hook input priority 0; }; \
                       add rule ip wrong in udp dport 694 drop'";
 
@@ -30,24 +29,33 @@ fn mend(pair: &Pair) {
     }
 }
 
-/// All beats are filtered: no second master, and `status` says why. `meanwhile` runs when the standby has decided to wait.
+/// Asserts that filtered heartbeats cause no split brain, and that `status` explains it. `meanwhile` runs once the
+/// standby has decided to wait.
 fn filtered_on(mut pair: Pair, meanwhile: impl FnOnce(&Pair)) {
     pair.up();
     let from = Instant::now();
     filter(&pair);
     pair.both_dead();
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("peer daemon silent, service alive")));
+    pair.wait("beta to say why it waits", |pair| {
+        let why = pair.beta.why();
+        Ok(why.contains("no heartbeats from alpha, but") && why.contains("(the service responds)"))
+    });
     pair.wait_for_reason(&pair.beta, "192.168.1.236");
     let troubles = pair.beta.shown()["troubles"].to_string();
     assert!(troubles.contains("answers for 192.168.1.236"), "{troubles}");
-    assert!(!troubles.contains("nowhere"), "{troubles}");
+    assert!(!troubles.contains("not running on any node"), "{troubles}");
     meanwhile(&pair);
     pair.wait_for_renewal(&pair.alpha);
     pair.settled("alpha");
     assert_eq!(pair.beta.apache(), Vec::<u32>::new(), "{}", pair.logs());
     let refused = pair.beta.systole(&["takeover"]);
     assert_eq!(refused.code(), Some(1), "{}", refused.out);
-    assert!(format!("{}{}", refused.out, refused.err).contains("service alive"), "{}{}", refused.out, refused.err);
+    assert!(
+        format!("{}{}", refused.out, refused.err).contains("(the service responds)"),
+        "{}{}",
+        refused.out,
+        refused.err
+    );
     mend(&pair);
     pair.both_active();
     pair.settled("alpha");
@@ -59,7 +67,7 @@ fn filtered_beats_make_no_second_master() {
     filtered_on(filtered_pair("on"), |_| ());
 }
 
-/// As bridges do that answer for their neighbours, and ports that pass only what names their own address.
+/// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
 fn drop_unnamed_questions(pair: &Pair) {
     systole_lab::require_program("nft");
     let rules = "add table bridge port; add chain bridge port in { type filter hook forward priority 0; }; \
@@ -81,7 +89,7 @@ fn held(member: &Member) -> BTreeSet<u8> {
     numbers.filter(|number| *number > 200).collect()
 }
 
-/// After a power cut both boot, and no beat passes: more groups than that second has questions for.
+/// Both nodes boot without heartbeats, with more groups than the ARP rate limit can probe in a second.
 #[test]
 fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
     let wanted: BTreeSet<u8> = (201..213).collect();
@@ -94,7 +102,7 @@ fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
     pair.beta.start();
     pair.wait("all addresses", |pair| Ok(held(&pair.alpha).union(&held(&pair.beta)).eq(&wanted)));
     pair.wait("both nodes to decide on each group", |pair| {
-        let decided = |group: &Group| group.here == "running" || group.why.contains("address alive");
+        let decided = |group: &Group| group.here == "running" || group.why.contains("still answers for");
         Ok(pair.both().iter().all(|member| member.live_status().groups.iter().all(decided)))
     });
     assert!(held(&pair.alpha).is_disjoint(&held(&pair.beta)), "{}", pair.logs());
@@ -114,7 +122,7 @@ fn what_falls_silent_while_beats_are_filtered_is_taken_at_once() {
     let mut pair = filtered_pair("off");
     pair.up();
     filter(&pair);
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("(the service responds)")));
     let from = pair.alpha.power_cut();
     pair.page("beta", from);
     pair.settled("beta");
@@ -127,7 +135,7 @@ fn killed_daemons_lose_their_address_behind_a_filter_too() {
     pair.up();
     let from = Instant::now();
     filter(&pair);
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("service alive")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("(the service responds)")));
     pair.alpha.kill_daemon();
     pair.page("beta", from);
     pair.settled("beta");
@@ -139,5 +147,5 @@ fn probe_off_takes_what_still_answers() {
     let mut pair = pair("off", HARESOURCES).with_line("#@ probe off");
     pair.up();
     filter(&pair);
-    pair.wait("two holders, as the files ask for", |pair| Ok(pair.holders.now()?.len() == 2));
+    pair.wait("a split brain, as configured", |pair| Ok(pair.holders.now()?.len() == 2));
 }

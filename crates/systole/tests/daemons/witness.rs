@@ -1,5 +1,5 @@
-//! The third voice on three machines with one network card each: a witness machine here, folders and three nodes below.
-//! Not here: the same in virtual time (scenarios/witness-*), the ways to a folder by themselves (hands/folder).
+//! Quorum on three hosts with one interface each. This file tests a witness daemon; the submodules test witness stores
+//! and three-node clusters.
 
 mod alarms;
 mod beside;
@@ -45,7 +45,7 @@ pub fn three(times: &str, lines: &str) -> (Pair, Member) {
     (pair, Member::new(node))
 }
 
-/// Alpha serves, and the witness machine counts.
+/// Returns a pair with alpha active and a working witness daemon.
 fn witnessed(times: &str, line: &str) -> (Pair, Member) {
     let (mut pair, mut pi) = three(times, line);
     pi.start();
@@ -74,11 +74,15 @@ pub fn split(pair: &Pair, on: bool) {
     }
 }
 
-/// Whatever the witness is: a split moves nothing, and an owner that is cut from both voices gives way.
+/// Asserts, for any witness, that a partition moves nothing and that an isolated active node stops its services.
 pub fn no_split_makes_two_owners(pair: &Pair) {
     let from = Instant::now();
     split(pair, true);
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("hears it")));
+    // In upgrade tests beta may run a released version, which prints "hears it".
+    pair.wait("beta to say why it waits", |pair| {
+        let why = pair.beta.why();
+        Ok(why.contains("still sees it") || why.contains("hears it"))
+    });
     pair.settled("alpha");
     split(pair, false);
     pair.both_active();
@@ -101,14 +105,14 @@ pub fn says(member: &Member, words: &[&str], code: i32, text: &str) {
     assert!(got == Some(code) && said.contains(text), "{words:?}: {got:?}: {said}");
 }
 
-/// Waits until `systole status` has this exit status and text. What it shows of other nodes comes with their next heartbeats.
+/// Waits until `systole status --verbose` has this exit status and text. Peer states lag by a heartbeat.
 #[track_caller]
 pub fn shows(pair: &Pair, member: &Member, code: i32, text: &str) {
     let mut last = (None, String::new());
     let shown = pair.until(text, |pair| {
         // Each look starts a program, and other tests need the processors.
         pair.idle(std::time::Duration::from_millis(200))?;
-        last = output(member, &["status"]);
+        last = output(member, &["status", "--verbose"]);
         Ok((last.0 == Some(code) && last.1.contains(text)).then_some(()))
     });
     assert!(shown.is_ok(), "{last:?}\n{shown:?}");
@@ -123,12 +127,12 @@ pub fn output(member: &Member, words: &[&str]) -> (Option<i32>, String) {
 #[test]
 fn with_a_machine_no_split_makes_two_owners() {
     let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
-    shows(&pair, &pair.alpha, 0, "Voices: two of three decide beta node counts nobody out");
+    shows(&pair, &pair.alpha, 0, "Quorum: 3 of 3 votes (2 needed); witness pi sees both nodes");
     says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
-    shows(&pair, &pi, 0, "This machine is a witness: it hears every node");
-    says(&pi, &["standby"], 1, "this machine is a witness, and no node");
+    shows(&pair, &pi, 0, "This machine is a witness: it sees every node");
+    says(&pi, &["standby"], 1, "this machine is a witness; run this command on a cluster node");
     no_split_makes_two_owners(&pair);
-    assert!(pi.said().contains("alpha is counted out, as beta asks"), "{}", pi.said());
+    assert!(pi.said().contains("voted to exclude alpha from the quorum at the request of beta"), "{}", pi.said());
 }
 
 #[test]
@@ -140,8 +144,8 @@ fn a_witness_is_found_by_its_name_alone_and_a_wrong_key_is_told_on_both_sides() 
     pi.start();
     pair.up();
     follow(&pair, "pair");
-    shows(&pair, &pair.alpha, 1, "the witness pi does not count: it does not answer");
-    pair.wait("the witness to say why", |_| Ok(pi.said().contains("belong to no pair here")));
+    shows(&pair, &pair.alpha, 1, "the witness pi is not usable: it does not answer");
+    pair.wait("the witness to say why", |_| Ok(pi.said().contains("match no cluster configured on this witness")));
     write(&pi.node, "authkeys", KEYS, 0o600);
     follow(&pair, "majority");
     says(&pair.alpha, &["witness", "test"], 0, "The witness pi answers in");
@@ -173,14 +177,14 @@ fn without_both_other_voices_a_person_decides_also_after_a_restart() {
     assert_eq!(pair.holders.now().unwrap(), [""; 0]);
     says(&pair.beta, &["takeover", "--now"], 0, "");
     pair.page("beta", cut);
-    shows(&pair, &pair.beta, 1, "this node serves without another voice");
+    shows(&pair, &pair.beta, 1, "this node is running without quorum");
 }
 
 #[test]
 fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
     let (mut pair, mut pi) = three(TIMES, "");
     pair.up();
-    says(&pair.alpha, &["check"], 0, "With a witness no split makes two owners");
+    says(&pair.alpha, &["check"], 0, "A witness prevents a split brain during a partition");
     let (from, line) = (Instant::now(), format!("#@ witness pi {THIRD}\n"));
     pair.edit(|text| format!("{text}{line}"));
     pi.sh(&format!("echo '{line}' >>/etc/ha.d/ha.cf"));

@@ -1,5 +1,4 @@
-//! Waits and assertions about a pair that hold however slow the machine is: they look at events and causes, not at the clock.
-//! Not here: building and starting the pair (pair.rs).
+//! Waits and assertions that hold on any machine, because they check events and causes rather than elapsed time.
 
 use super::{ADDRESS, ASKED, Member, Pair, TIMEOUT, signal};
 use rustix::process::Signal;
@@ -126,7 +125,14 @@ impl Pair {
     pub fn when_ready(&self, member: &Member, words: &[&str]) -> Finished {
         let answer = self.until(&format!("{} to be ready for {words:?}", member.name()), |_| {
             let done = member.systole(words);
-            let busy = ["and try again", "try again in a moment", "wait until it is back"];
+            // Released versions print "and try again".
+            let busy = [
+                "then try again",
+                "and try again",
+                "try again when it is back",
+                "try again in a moment",
+                "wait until it is back",
+            ];
             Ok((!busy.iter().any(|text| done.err.contains(text))).then_some(done))
         });
         let done = answer.unwrap();

@@ -1,6 +1,4 @@
-//! A disk in memory with a real ext4: it can be full, it forgets in a power cut what nobody has synced, and no build on this host
-//! slows it down.
-//! Not here: what lies on it.
+//! An in-memory ext4 disk. It can fill up, loses unsynced data in a power failure, and is not slowed by other I/O.
 
 use crate::pair::Member;
 use std::fs::File;
@@ -12,7 +10,7 @@ use systole_lab::{require_program, skip};
 /// `EXT4_IOC_SHUTDOWN`, without a last write of data or journal.
 const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die $!";
 
-/// What docs/postgresql.md asks for with the takeovers of an hour. Only blocks in use take memory, by `discard`.
+/// The space that docs/postgresql.md requires for an hour of failovers. With `discard`, only used blocks take memory.
 const SIZE: u64 = 6 << 30;
 
 /// A loop device. The kernel takes it away with its last user, however the test ends.
@@ -36,7 +34,7 @@ impl Disk {
         }
     }
 
-    /// An empty one, which machines will mount at `place`.
+    /// Creates an empty disk, to be mounted at `place`.
     pub fn new(place: &'static str) -> Disk {
         let image = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
         image.as_file().set_len(SIZE).unwrap();
@@ -56,13 +54,13 @@ impl Disk {
         ));
     }
 
-    /// Pulls the mains plug of the machine that has it; gives the moment.
+    /// Cuts the power of the node that has mounted the disk, and returns the time.
     pub fn power_cut(&self, member: &mut Member) -> Instant {
-        // Held open, or the end of the machine would unmount it in good order.
+        // Keep the mount open, or it would be unmounted cleanly when the node's namespace ends.
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
         member.power_cut();
         let cut = Instant::now();
-        // What has started the daemon stands still with it, and would keep the dead file system mounted.
+        // The daemon's launcher is frozen with it, and would keep the dead file system mounted.
         member.daemon = None;
         run(Command::new("perl").args(["-e", SHUT_DOWN]).stdin(mounted));
         cut

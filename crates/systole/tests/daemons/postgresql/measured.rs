@@ -1,7 +1,7 @@
-//! The same seeded misfortunes for Patroni and Systole, side by side: is a confirmed row lost, and how long do clients wait?
-//! Each goes through them at its own pace. `make chaos-data` runs it. `CHAOS_ASYNC=1` has the clients commit without the standby, and then it must fail.
-//! Only Systole meets the actions of administrators. `CHAOS_PATRONI=0` runs it alone.
-//! Not here: the misfortunes themselves (misfortune.rs).
+//! Runs Patroni and Systole through the same seeded faults, and measures lost commits and client waiting times.
+//!
+//! `make chaos-data` runs it. Only Systole also gets the administrators' actions, and `CHAOS_PATRONI=0` runs it alone.
+//! With `CHAOS_ASYNC=1` clients commit asynchronously, and the test must fail.
 
 use super::misfortune::{Kind, Misfortune, Whom};
 use super::patroni::Patroni;
@@ -13,25 +13,25 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 use systole_lab::{Turn, require_program};
 
-/// A misfortune lasts until rows are confirmed again, at most so long, and then up to four seconds more.
+/// The longest wait for commits to resume during a fault. The fault then lasts up to four seconds more.
 const LONGEST: Duration = Duration::from_secs(35);
-/// Who is not whole so long after everything was mended needs a person.
+/// A cluster that is not healthy this long after the repair needs an operator.
 const HEALING: Duration = Duration::from_secs(90);
 const SYSTOLE: &str = "Systole";
 const LOOK: Duration = Duration::from_millis(250);
 
-/// One turn.
+/// One fault and its timing.
 #[derive(Debug, Clone, Copy)]
 struct Plan {
     misfortune: Misfortune,
     lingers: Duration,
-    /// It is mended before anybody need have dealt with it.
+    /// Whether the fault is repaired without waiting for the cluster to react.
     short: bool,
-    /// The next one comes so long after the mending, whole or not.
+    /// If set, the next fault follows this long after the repair, even if the cluster has not recovered.
     hurry: Option<Duration>,
 }
 
-/// The same for the same seed, without an end.
+/// Returns an endless sequence of faults, determined by the seed.
 fn plans(seed: u64) -> impl Iterator<Item = Plan> {
     let (mut dice, mut deck) = (Dice::new(seed, 0), Vec::new());
     std::iter::from_fn(move || {
@@ -48,7 +48,7 @@ struct Column {
     name: &'static str,
     site: Site,
     whole: bool,
-    /// The longest wait of the clients in each misfortune that hit a whole cluster and was not short.
+    /// The clients' longest wait in each fault that hit a healthy cluster and was not short.
     waits: BTreeMap<Misfortune, Vec<Duration>>,
     turns: u32,
     persons: u32,
@@ -81,7 +81,7 @@ impl Column {
             let load = std::fs::read_to_string("/proc/loadavg").unwrap();
             println!("{at:>5} s  {:<46} {said}  load {}{marks}", plan.misfortune, load.split(' ').next().unwrap());
             self.turns += 1;
-            // At once, because the logs of the end do not tell when and why.
+            // Print the logs immediately, because the final ones would not show the cause.
             if std::mem::replace(&mut twice, self.site.rows().twice()) != twice {
                 println!("{} has confirmed {twice} numbers twice\n{}", self.name, self.site.logs());
             }
@@ -89,7 +89,7 @@ impl Column {
         self.heal();
     }
 
-    /// Gives a few words for the line of this turn.
+    /// Injects and repairs one fault, and returns its timings as text.
     fn suffer(&mut self, plan: Plan) -> String {
         let one = plan.misfortune;
         let machine = one.machine(&self.site);
@@ -124,11 +124,11 @@ impl Column {
         self.site.rows().go_on(from) && self.site.keeper.is_whole(&self.site)
     }
 
-    /// The person of this test tries the manual first, and then switches everything off and on.
+    /// Waits for recovery. Failing that, acts as an operator: follows the manual, and then reboots everything.
     fn heal(&mut self) {
         for attempt in 0..3 {
             let from = Instant::now();
-            // What they say may be from before the misfortune: it has to hold for a while.
+            // The reported health may predate the fault, so it has to hold for a while.
             let holds = || self.is_whole(from) && !within(8 * LOOK, || !self.is_whole(from));
             if within(HEALING, holds) {
                 return;
@@ -168,12 +168,12 @@ fn report(columns: &[Column], systole: &Column) {
     };
     line("", &|column| column.name.to_owned());
     line("---", &|_| "---".to_owned());
-    line("misfortunes", &|column| column.turns.to_string());
-    line("rows confirmed", &|column| column.site.rows().confirmed().len().to_string());
-    line("confirmed rows missing", &|column| column.missing().to_string());
+    line("faults", &|column| column.turns.to_string());
+    line("rows committed", &|column| column.site.rows().confirmed().len().to_string());
+    line("committed rows missing", &|column| column.missing().to_string());
     line("numbers confirmed twice", &|column| column.site.rows().twice().to_string());
-    line("not whole again without a person", &|column| column.persons.to_string());
-    line("lines that a person wrote", &|column| column.site.lines.len().to_string());
+    line("recoveries that needed an operator", &|column| column.persons.to_string());
+    line("lines of set-up", &|column| column.site.lines.len().to_string());
     let first = [(Kind::PowerCut, Whom::Writer), (Kind::PowerCut, Whom::Standby), (Kind::Move, Whom::Writer)];
     let first = first.map(|(kind, whom)| Misfortune(kind, whom));
     for one in first.iter().chain(systole.waits.keys().filter(|one| !first.contains(one))) {
@@ -188,7 +188,8 @@ fn the_same_misfortunes_for_patroni_and_systole() {
     let _alone = Turn::alone();
     let (seed, minutes) = (number("CHAOS_SEED", std::process::id().into()), number("CHAOS_MINUTES", 7));
     println!(
-        "CHAOS_SEED={seed}\nSeconds: the longest without a row until the mending, and in all; from the mending to the next turn."
+        "CHAOS_SEED={seed}\nSeconds: longest time without a commit before the repair, and overall; time from \
+         the repair to the next fault."
     );
     let mut columns = Vec::new();
     if number("CHAOS_PATRONI", 1) != 0 {

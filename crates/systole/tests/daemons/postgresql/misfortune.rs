@@ -1,5 +1,4 @@
-//! What can happen to a data base on two machines with a third beside them, and how it is mended.
-//! Not here: when, and what it costs (measured.rs).
+//! Faults of a replicated database on two nodes and a witness host, and their repairs.
 
 mod administration;
 
@@ -14,9 +13,9 @@ use std::time::{Duration, Instant};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     PowerCut,
-    /// The one that is hit comes back first.
+    /// Both nodes lose power, and the target boots first.
     PowerCutOfBoth,
-    /// The other one goes on alone for a while and dies too; the outdated one comes back first.
+    /// The peer runs standalone for a while and then fails too. The stale node boots first.
     OneAfterTheOther,
     /// The two do not reach each other. Clients and the third machine reach both.
     Split,
@@ -38,7 +37,7 @@ pub enum Whom {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Misfortune(pub Kind, pub Whom);
 
-/// Those whose times stand in the table come more often.
+/// The faults with their weights. Those in the results table are more frequent.
 const ALL: [(Kind, Whom, u64); 30] = [
     (Kind::PowerCut, Whom::Writer, 4),
     (Kind::PowerCut, Whom::Standby, 3),
@@ -83,14 +82,14 @@ fn split(site: &Site, on: &str) {
 }
 
 fn signal_all(site: &Site, machine: usize, name: Option<&str>, which: Signal) {
-    // Twice, for what was born in between.
+    // Signal twice, to catch processes that were forked in between.
     for _ in 0..2 {
         signal(&site.at(machine).node.pids(|seen| name.is_none_or(|name| seen.name == name)).unwrap(), which);
     }
 }
 
 impl Misfortune {
-    /// Every one as often as its weight says, in an order by the dice.
+    /// Returns a shuffled list with each fault as often as its weight.
     pub fn deck(dice: &mut Dice) -> Vec<Misfortune> {
         let mut deck: Vec<_> =
             ALL.iter().flat_map(|&(kind, whom, weight)| (0..weight).map(move |_| Misfortune(kind, whom))).collect();
@@ -118,13 +117,13 @@ impl Misfortune {
             }
             Kind::FullDisk => site.fill(machine, true),
             Kind::Killed => signal_all(site, machine, Some("postgres"), Signal::KILL),
-            // It may be refused, right after another misfortune.
+            // The switchover may be refused right after another fault.
             Kind::Move => _ = site.at(machine).node.sh(&site.keeper.moves(machine)),
             Kind::Administration(action) => action.begin(site, machine),
         }
     }
 
-    /// Can anybody write before it is mended?
+    /// Whether writes are possible before the repair.
     pub fn leaves_a_writer(self) -> bool {
         self.0 != Kind::PowerCutOfBoth
     }

@@ -1,5 +1,4 @@
-//! PostgreSQL under Patroni in synchronous mode, with etcd on all three machines: what Systole is measured against.
-//! Not here: the machines (site.rs); an address that follows Patroni (follow.rs).
+//! The baseline for comparison: Patroni in synchronous mode, with etcd on all three hosts.
 
 use super::rows::{TABLE, Way};
 use super::site::{ALPHA, BETA, Keeper, Site, THIRD, card, version};
@@ -73,7 +72,7 @@ impl Keeper for Patroni {
     fn set_up(&self, site: &mut Site) {
         for machine in [ALPHA, BETA] {
             site.writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
-            // The line for the clients counts on neither side.
+            // The clients' access rule is not counted as set-up for either product.
             site.at(machine).sh("echo '    - host all postgres 192.168.1.100/32 trust' >>/etc/patroni.yml");
         }
         for machine in [THIRD, ALPHA, BETA] {
@@ -117,7 +116,7 @@ impl Keeper for Patroni {
         site.at(site.writer()).node.sh(&reinit).is_ok()
     }
 
-    /// Clients that know both machines: no proxy and no address stands between, which would cost it time and lines.
+    /// Clients connect to both nodes directly, because a proxy or a service address would cost Patroni time and set-up.
     fn ways(&self) -> Vec<Way> {
         [ALPHA, BETA].map(|machine| Way { address: card(machine), timed: true }).into()
     }

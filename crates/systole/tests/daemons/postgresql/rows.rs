@@ -1,6 +1,5 @@
-//! Clients that write numbered rows and note each that was confirmed, and what became of those rows. The server gives the number,
-//! one more than its highest: two writers, or one that has forgotten, give a number twice.
-//! Not here: the protocol (session.rs).
+//! Clients that insert numbered rows and record each commit. The server assigns the next number, so a duplicate reveals
+//! two primaries or a lost commit.
 
 use super::session::Session;
 use crate::stalls::number;
@@ -17,7 +16,7 @@ use std::time::{Duration, Instant};
 use systole_lab::Client;
 
 pub const TABLE: &str = "create table orders (n bigint primary key, tag bigint)";
-/// After so long without an answer a client looks whether anybody still works on its row.
+/// After this long without a response, a client checks whether its query is still running.
 const DOUBT: Duration = Duration::from_millis(100);
 /// Between two tries, and between the rows of a client that is not timed.
 const SLOWLY: Duration = Duration::from_millis(50);
@@ -27,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub struct Way {
     pub address: Ipv4Addr,
-    /// It writes as fast as it can, and its waits are measured. The others find a writer that should be none.
+    /// Whether the client writes at full speed and is timed. The other clients detect an illegitimate primary.
     pub timed: bool,
 }
 
@@ -152,8 +151,8 @@ impl Book {
         Ok(())
     }
 
-    /// Waits as long as an answer may come, for a late one is a confirmation too. TCP by itself would take seconds to find that
-    /// another machine has the address, so a second connection asks.
+    /// Waits while a response is possible, because a late one is a commit too. A second connection detects that the
+    /// address has moved, which would take TCP seconds.
     fn outcome(&self, session: &mut Session, way: Way, name: &str) -> Result<Vec<String>> {
         let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
         let mut forgotten = false;

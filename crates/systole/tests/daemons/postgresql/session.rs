@@ -1,5 +1,4 @@
-//! One connection to PostgreSQL, without a password and with simple queries: `psql` for each row would cost more than the server.
-//! Not here: what is asked (rows.rs).
+//! A minimal PostgreSQL client for simple queries without a password. Running `psql` per row would be too slow.
 
 use std::io::{Error, ErrorKind, Read, Result, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -49,7 +48,7 @@ impl Session {
         self.answer(patience)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)
     }
 
-    /// Nothing if the server is silent for so long; it may be asked again. An answer is whole only after its commit.
+    /// Reads a response up to its commit. Returns `None` on timeout, after which it can be called again.
     pub fn answer(&mut self, patience: Duration) -> Result<Option<Answer>> {
         self.stream.set_read_timeout(Some(patience))?;
         loop {

@@ -1,5 +1,4 @@
-//! Two machines with PostgreSQL, a third one, and clients that write: what Systole and Patroni have in common here.
-//! Not here: what a person does to set either up (systole.rs, patroni.rs).
+//! The fixture that Systole and Patroni share: two PostgreSQL nodes, a third host, and writing clients.
 
 use super::disk::Disk;
 use super::rows::{Rows, Way};
@@ -10,23 +9,23 @@ use std::net::Ipv4Addr;
 use std::time::Instant;
 use systole_lab::{CARDS, Prober, Process, last_lines, require_program};
 
-/// Machines go by their numbers.
+/// The indexes of the hosts.
 pub const ALPHA: usize = 0;
 pub const BETA: usize = 1;
 pub const THIRD: usize = 2;
 
-/// What keeps the data base running.
+/// The cluster manager under test.
 pub trait Keeper: Sync {
-    /// From machines without a file to a cluster that has the table. Every line of the person goes through [`Site::writes`] or
+    /// Sets up a cluster with the test table. Every line that an operator would write goes through [`Site::writes`] or
     /// [`Site::types`].
     fn set_up(&self, site: &mut Site);
     /// Starts what that machine starts when it boots.
     fn boot(&self, site: &mut Site, machine: usize);
-    /// Does it say that it could lose either machine?
+    /// Whether the manager reports that it could survive the loss of either node.
     fn is_whole(&self, site: &Site) -> bool;
-    /// The command that hands the writing over to the other machine.
+    /// Returns the switchover command.
     fn moves(&self, from: usize) -> String;
-    /// What its manual has a person do about a standby that does not come back, before all machines are restarted.
+    /// Applies the manual's fix for a replica that does not recover. Returns whether there is one.
     fn repair(&self, _: &Site) -> bool {
         false
     }
@@ -43,7 +42,7 @@ pub struct Site {
     /// A folder that both nodes mount.
     pub shared: Option<Disk>,
     pub keeper: &'static dyn Keeper,
-    /// What the person wrote and typed. A line that is the same on several machines counts once.
+    /// The lines that the operator wrote or typed. Identical lines on several hosts count once.
     pub lines: BTreeSet<String>,
 }
 
@@ -58,7 +57,7 @@ pub fn version() -> u32 {
 }
 
 impl Site {
-    /// Set up, whole, and written to.
+    /// Creates a healthy cluster with writing clients.
     pub fn new(keeper: &'static dyn Keeper) -> Site {
         require_program("pg_createcluster");
         Disk::require();
@@ -146,7 +145,7 @@ impl Site {
     #[track_caller]
     pub fn goes_on(&self) {
         let from = Instant::now();
-        self.wait("a confirmed row", || self.rows().go_on(from));
+        self.wait("a committed row", || self.rows().go_on(from));
     }
 
     #[track_caller]

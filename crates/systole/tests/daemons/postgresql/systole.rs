@@ -1,5 +1,4 @@
-//! PostgreSQL under Systole, set up as docs/postgresql.md says.
-//! Not here: the machines (site.rs).
+//! PostgreSQL under Systole, set up as in docs/postgresql.md.
 
 use super::disk::Disk;
 use super::rows::{TABLE, Way};
@@ -10,19 +9,19 @@ use serde_json::Value;
 
 const SCRIPT: &str = include_str!("../../../../../packaging/resource.d/postgresql-replica");
 
-/// By its witness.
+/// The variants of the set-up, by witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Systole {
     Unwitnessed,
-    /// A folder that both have mounted. No cut of the network touches it.
+    /// A directory that both nodes mount, which network faults do not affect.
     Mounted,
-    /// The same, and the status of PostgreSQL is asked once an hour.
+    /// Like `Mounted`, but PostgreSQL's status is polled only once an hour.
     Seldom,
-    /// A folder on the third machine, behind SSH.
+    /// A directory on the third host, reached over SSH.
     Nas,
 }
 
-/// What that node says of the copy; null while no daemon answers.
+/// Returns the node's replica status, or null if its daemon does not respond.
 pub fn copy(site: &Site, machine: usize) -> Value {
     asked::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
@@ -32,7 +31,7 @@ pub fn psql(site: &Site, machine: usize, sql: &str) -> String {
     site.at(machine).sh(&format!("setpriv --reuid=postgres psql -XAtq -c '{sql}'")).trim().to_owned()
 }
 
-/// What the packages leave behind, and a line that lets the clients in.
+/// Imitates the package installation, and grants the clients access.
 fn install(site: &Site, machine: usize) {
     let (member, version) = (site.at(machine), version());
     let defaults = "/etc/postgresql-common/createcluster.conf";
@@ -45,7 +44,7 @@ fn install(site: &Site, machine: usize) {
     ));
 }
 
-/// The user ha lets root of both nodes in, as a person would be let in.
+/// Creates the user ha on the third host, with SSH access for root of both nodes.
 fn open_nas(site: &Site) {
     let nas = site.at(THIRD);
     write(&nas.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
@@ -91,7 +90,7 @@ impl Keeper for Systole {
         for machine in [ALPHA, BETA] {
             if *self == Systole::Unwitnessed && machine == ALPHA {
                 let checked = site.at(machine).systole(&["check"]).out;
-                assert!(checked.contains("is not set up as a copy"), "{checked}");
+                assert!(checked.contains("is not set up for replication"), "{checked}");
             }
             let said = site.types(machine, "systole copy setup");
             assert_eq!(said.contains("The witness "), !witness.is_empty(), "{said}");
@@ -113,7 +112,7 @@ impl Keeper for Systole {
     fn is_whole(&self, site: &Site) -> bool {
         site.pair.both().into_iter().map(|member| asked::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
-            // Without a witness the writer keeps the right.
+            // Without a witness, the primary keeps the write grant.
             let shared = status["voices"]["rule"] == "majority" && copy["right"].is_null();
             (shared || *self == Systole::Unwitnessed) && copy["complete"] == true && copy["agreed"] == true
         })

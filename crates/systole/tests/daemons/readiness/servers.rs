@@ -1,5 +1,4 @@
-//! The service probe against five real servers, over IPv4 and IPv6: it finds their ports, and none of them notices it.
-//! Not here: what follows from a failed probe (readiness.rs).
+//! The service probe against five real servers over IPv4 and IPv6: it finds their ports, and none of them logs it.
 
 use super::{both_degraded, counting, filter, started, wait_for_packets, wait_until_counted};
 use crate::pair::patient_pair;

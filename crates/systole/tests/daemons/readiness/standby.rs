@@ -1,5 +1,4 @@
 //! A standby that could not take over, or that runs a service of the group, is not ready.
-//! Not here: the notification of a failed preflight check (told.rs).
 
 use super::{degraded, started};
 use crate::pair::{HARESOURCES, Pair, patient_pair};
@@ -10,7 +9,7 @@ fn beta_is_unready(pair: &Pair, words: &str) {
     let status = degraded(pair, &pair.beta, words);
     assert!(status.contains("not ready here") && !status.contains("ready to run here"), "{status}");
     let why = pair.beta.systole(&["why"]).out;
-    assert!(why.contains(words) && !why.contains("nothing of it runs here"), "{why}");
+    assert!(why.contains(words) && !why.contains("not running on this node"), "{why}");
     let checks = pair.beta.shown()["safeguards"].as_array().unwrap().clone();
     assert!(checks.iter().any(|check| check["safeguard"] == "standby" && check["result"] == "failed"), "{checks:?}");
 }

@@ -1,5 +1,4 @@
-//! A failed start under a real systemd and journald, with Debian's unit of Apache.
-//! Not here: single answers of systemd (hands, agent/systemd).
+//! A failed start under a real systemd and journald, with Debian's Apache unit.
 
 use crate::unit::throwaway::soon;
 use crate::unit::{HA_CF, boot_beside, good, run, said};

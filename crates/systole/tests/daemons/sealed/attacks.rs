@@ -1,5 +1,4 @@
-//! The table of docs/security.md, tried on a sealed pair.
-//! Not here: the same in the open forms (hostile).
+//! Verifies the table in docs/security.md on a pair with encrypted heartbeats.
 
 use super::{SECRET, SHORT, frames, sealed, steady};
 use crate::hostile::calm::Calm;
@@ -15,7 +14,7 @@ fn key(secret: &str) -> Keys {
     Keys::new(1, [(1, Method::Sealed, secret.into())]).unwrap()
 }
 
-/// The newest whole beat of a node, as the holder of the key reads it.
+/// Returns a node's newest full heartbeat, decrypted.
 fn whole(stranger: &Stranger, node: &str, from: Instant) -> Message {
     let mut all = frames(stranger, node, from).into_iter().rev().filter_map(|bytes| read(&bytes, &key(SECRET)));
     all.find(|message| matches!(message.body, Body::Status { .. })).unwrap()
@@ -79,7 +78,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     }
     assert!(pair.alpha.systole(&["check"]).out.contains("open-key-refused"));
 
-    // The holder of the key is believed, and one frame of his moves nothing all the same.
+    // Even with the right key, a single frame moves nothing.
     let genuine = whole(&stranger, "alpha", from);
     stranger.shout(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
     steady(&pair, &stranger, 12);
@@ -89,7 +88,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
 #[test]
 fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
     let from = Instant::now();
-    // With failback, so that a home which is only a recording would be given its group.
+    // Enable failback, so that a replayed home node would be given its group.
     let (mut pair, stranger) = sealed(pair("on", HARESOURCES), "");
     pair.alpha.stop();
     pair.page("beta", Instant::now());
@@ -103,7 +102,7 @@ fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
     while_said_again(&stranger, &recording, pause, || {
         pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
         calm.holds(&pair, "alpha", "a recording");
-        // The standby boots, and has forgotten how far it heard the owner.
+        // The standby reboots and loses the active node's last sequence number.
         cut_and_forget(&mut pair);
         pair.beta.node.power_on().unwrap();
         pair.beta.start();
@@ -128,8 +127,8 @@ fn a_node_with_another_key_is_named_and_keeps_what_answers_for_its_address() {
         assert_eq!(pair.beta.systole(&["reload"]).code(), Some(0), "{}", pair.logs());
     };
     use_key(&SECRET.replace('5', "6"));
-    pair.wait("the cause, and the wire's answer", |pair| {
-        Ok(pair.beta.why().contains("another key") && pair.beta.why().contains("answers for"))
+    pair.wait("the cause and the ARP reply", |pair| {
+        Ok(pair.beta.why().contains("different authentication key") && pair.beta.why().contains("answers for"))
     });
     // The same key, as a program that writes capitals would show it.
     use_key(&SECRET.to_uppercase());

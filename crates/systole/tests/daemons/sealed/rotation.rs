@@ -1,5 +1,4 @@
-//! `systole keygen` and `systole keys rotate`, as an administrator types them on a pair that serves.
-//! Not here: the text of the steps (crates/config).
+//! `systole keygen` and `systole keys rotate` on a serving pair.
 
 use crate::hostile::calm::Calm;
 use crate::pair::{HARESOURCES, Member, Pair, pair, pair_with};
@@ -10,7 +9,7 @@ fn authkeys(member: &Member) -> String {
     std::fs::read_to_string(member.node.disk("/etc/ha.d/authkeys")).unwrap()
 }
 
-/// The whole change. The line goes from alpha's output to beta's input, as through ssh.
+/// Runs a whole rotation, piping the key line from alpha to beta as ssh would.
 fn rotate(pair: &Pair, options: &str) {
     let handed = pair.alpha.node.disk("/var/line");
     std::fs::remove_file(&handed).ok();
@@ -31,7 +30,7 @@ fn with_crc(mut pair: Pair) -> Pair {
     pair.write("authkeys", "# ours\nauth 1\n1 crc\n", 0o600);
     pair.up();
     pair.wait("the keys of both", |pair| {
-        Ok(!pair.both().iter().any(|member| member.sh("systole keys").contains("has not told")))
+        Ok(!pair.both().iter().any(|member| member.sh("systole keys").contains("has not reported")))
     });
     pair
 }
@@ -47,7 +46,7 @@ fn nothing_was_lost(pair: &Pair, calm: &Calm) {
 #[test]
 fn a_pair_goes_from_crc_to_sealed_keys_and_back_and_loses_no_beat() {
     let pair = with_crc(pair("off", HARESOURCES));
-    assert!(pair.alpha.systole(&["check"]).out.contains("they are not encrypted"));
+    assert!(pair.alpha.systole(&["check"]).out.contains("heartbeats are not encrypted"));
     let calm = Calm::from_now(&pair);
     for (options, method) in [("", "sealed"), ("", "sealed"), ("--method sha1", "sha1"), ("--method CRC", "crc")] {
         rotate(&pair, options);
@@ -67,13 +66,13 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
     pair.wait("beta to know", |pair| Ok(pair.beta.systole(&["status"]).out.contains("alpha: step 1 of 3")));
 
     let (before, second) = (authkeys(&pair.beta), pair.beta.systole(&["keys", "rotate"]));
-    assert!(second.code() == Some(1) && second.err.contains("alpha has begun a change"), "{second:?}");
+    assert!(second.code() == Some(1) && second.err.contains("alpha has already started a rotation"), "{second:?}");
     let join = |line: &str| pair.beta.node.sh(&format!("echo '{line}' | systole keys rotate --join --wait 1")).unwrap();
     let cut = join(&line[..40]);
-    assert!(cut.code() == Some(1) && cut.err.contains("this one has 31") && !cut.err.contains(&line[9..40]), "{cut:?}");
+    assert!(cut.code() == Some(1) && cut.err.contains("it has 31") && !cut.err.contains(&line[9..40]), "{cut:?}");
     assert_eq!(authkeys(&pair.beta), before);
     let mistyped = join(&format!("{}{}", &line[..line.len() - 1], if line.ends_with('0') { 1 } else { 0 }));
-    assert!(mistyped.code() == Some(1) && mistyped.err.contains("alpha has another new key"), "{mistyped:?}");
+    assert!(mistyped.code() == Some(1) && mistyped.err.contains("alpha has a different new key"), "{mistyped:?}");
     assert!(authkeys(&pair.beta).contains("auth 1\n"));
 
     // Beta goes on to step 2 while no command runs on alpha, and a restart there changes nothing of that.
@@ -82,7 +81,7 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
     pair.beta.stop();
     pair.wait("beta gone", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     let unheard = pair.alpha.systole(&["keys", "rotate", "--wait", "1"]);
-    assert!(unheard.code() == Some(1) && unheard.err.contains("do not hear each other"), "{unheard:?}");
+    assert!(unheard.code() == Some(1) && unheard.err.contains("cannot reach each other"), "{unheard:?}");
     pair.beta.start();
     pair.both_active();
     let mut other = pair.beta.node.spawn("rotate", &["systole", "keys", "rotate"]).unwrap();
@@ -101,7 +100,7 @@ fn keygen_writes_a_file_that_check_takes_and_overwrites_none() {
     assert_eq!(pair.alpha.systole(&["keys", "rotate"]).code(), Some(3));
     pair.alpha.sh("rm /etc/ha.d/authkeys && umask 0 && systole keygen --write");
     let checked = pair.alpha.systole(&["check"]).out;
-    assert!(checked.contains("frames are sealed with key 1") && !checked.contains("authkeys:"), "{checked}");
+    assert!(checked.contains("heartbeats are encrypted (key 1)") && !checked.contains("authkeys:"), "{checked}");
     assert_ne!(pair.alpha.sh("systole keygen"), authkeys(&pair.alpha));
 }
 

@@ -1,5 +1,4 @@
-//! Random stops by the thousand: some pairs side by side, each as alone as two machines in a rack, and a table at the end.
-//! Not here: one stop.
+//! Runs many random stalls on several independent pairs, and prints a summary table.
 
 use super::plan::{Dice, Plan};
 use super::stop::{Seen, stop};
@@ -14,10 +13,10 @@ const PAGES: u32 = 50;
 /// After this many failures there is enough to look at.
 const FAILURES_MAX: usize = 5;
 
-/// An outage of our making that is worth a look, though no failure.
+/// An avoidable outage this long is not a failure, but its logs are kept.
 const SLOW: Duration = Duration::from_millis(2700);
 
-/// What to do: stop `first` and the next ones, up to `count` of them, each decided by `seed` and its number.
+/// The parameters of a run: `count` stalls from number `first` on, each determined by `seed` and its number.
 #[derive(Debug, Clone, Copy)]
 pub struct Order {
     pub seed: u64,
@@ -34,7 +33,7 @@ struct Tally {
     done: u32,
     kinds: BTreeMap<&'static str, Kind>,
     failed: Vec<String>,
-    /// The most by which a thread that only sleeps was late: what the machine did to everybody.
+    /// The worst wake-up delay of an idle thread, which shows how much the test machine itself stalled.
     late: Duration,
     over: bool,
 }
@@ -51,7 +50,7 @@ struct Kind {
 /// A further check of each stop's figures.
 type Check<'a> = &'a (dyn Fn(&Plan, &Seen) -> anyhow::Result<()> + Sync);
 
-/// Makes them all; fails with the numbers of those that went wrong.
+/// Runs all stalls, and panics with the numbers of those that failed.
 pub fn stops(order: Order, check: Check<'_>) {
     println!("{order:?}");
     let (tally, begin) = (Mutex::new(Tally::default()), Instant::now());
@@ -68,7 +67,7 @@ pub fn stops(order: Order, check: Check<'_>) {
     assert!(tally.failed.is_empty(), "{} of {}: {:#?}", tally.failed.len(), tally.done, tally.failed);
 }
 
-/// One pair after another: a new one after each failure.
+/// Runs stalls on one pair, replacing it after each failure.
 fn works(order: &Order, check: Check<'_>, tally: &Mutex<Tally>, begin: Instant) {
     let mut pair: Option<Pair> = None;
     while let Some(number) = next(order, tally) {
@@ -159,9 +158,7 @@ impl Tally {
 }
 
 fn print(tally: &Tally, took: Duration) {
-    println!(
-        "| stopped | stops | moves | two holders | longest without a page | less what nobody could help | then at rest within |"
-    );
+    println!("| stalled | stalls | moves | split brain | longest outage | avoidable part | recovered within |");
     println!("| --- | --- | --- | --- | --- | --- | --- |");
     for (name, kind) in &tally.kinds {
         println!(

@@ -1,5 +1,4 @@
-//! What is stopped in one random stop, and when: all of it from a seed and a number, so that it can be done again.
-//! Not here: the stopping, and what must not come of it.
+//! Derives which processes stall, and when, from a seed and a number, so that a stall can be repeated.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,14 +6,14 @@ use std::time::Duration;
 const SPAN_MIN: f64 = 0.2;
 const SPAN_MAX: f64 = 30.0;
 
-/// A small generator: the seed is all that is needed to do it again.
+/// A small seeded random number generator (xorshift).
 pub struct Dice(u64);
 
 impl Dice {
-    /// The dice of stop `number`, independent of the pair that makes it and of earlier stops.
+    /// Creates the generator for stall `number`, independent of other stalls.
     pub fn new(seed: u64, number: u32) -> Dice {
         let mut dice = Dice((seed ^ (u64::from(number) << 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1));
-        // The first few still look like the seed.
+        // Discard the first values, which are correlated with the seed.
         for _ in 0..8 {
             dice.next();
         }
@@ -103,7 +102,7 @@ impl Plan {
         if self.0.len() < 2 { Duration::ZERO } else { end.saturating_sub(begin) }
     }
 
-    /// How long the heart of the owner stood still.
+    /// Returns how long the active node's heart process is frozen.
     pub fn owners_heart(&self) -> Duration {
         let heart = self.0.iter().find(|stop| stop.who == Who::Owner && stop.part != Part::Hands);
         heart.map_or(Duration::ZERO, |stop| stop.end - stop.begin)

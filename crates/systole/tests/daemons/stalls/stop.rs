@@ -1,5 +1,4 @@
-//! One random stop, done to a pair, and what must not come of it.
-//! Not here: what is stopped when, and many of them.
+//! Applies one random stall to a pair and checks the result.
 
 use super::plan::{Part, Plan, Who};
 use crate::pair::{Member, Pair};
@@ -13,15 +12,15 @@ const INTERRUPTION: Duration = Duration::from_millis(500);
 /// Beyond deadtime, for the start of the service and a busy machine.
 const LEEWAY: Duration = Duration::from_secs(5);
 
-/// What was seen of one stop.
+/// The measurements of one stall.
 #[derive(Debug)]
 pub struct Seen {
     pub moved: bool,
-    /// How long, each time, no page came.
+    /// The length of each outage.
     pub dark: Vec<Duration>,
     /// The longest of them less the time in which nobody could serve.
     pub ours: Duration,
-    /// From the last process going on to one node that serves and two that know each other.
+    /// The time from resuming the last process until the pair is stable.
     pub rest: Duration,
 }
 
@@ -34,7 +33,7 @@ impl Seen {
     }
 }
 
-/// Makes the stop on a pair that rests, and waits until it rests again.
+/// Applies the stall to a stable pair, and waits until it is stable again.
 pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
     let owner = at_rest(pair);
     let from = Instant::now();
@@ -53,14 +52,14 @@ pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
     Seen { moved: owner != after, dark, ours, rest: until - done }
 }
 
-/// An owner whose heart stood still for no longer has lost nothing: its right to the address, deadtime less 1.3 s in whole
-/// seconds, was renewed a second before, at worst.
+/// Returns the longest stall that cannot expire the address. Its lease is deadtime minus 1.3 s, in whole seconds, and
+/// may have been renewed a second earlier.
 fn harmless(deadtime: Duration) -> Duration {
     let lifetime = Duration::from_secs(deadtime.saturating_sub(Duration::from_millis(1300)).as_secs());
     lifetime.saturating_sub(Duration::from_millis(1500))
 }
 
-/// Waits until one node serves, and the two know each other. Gives it.
+/// Waits until one node serves and both see each other, and returns the active node.
 fn at_rest(pair: &Pair) -> String {
     let (from, mut who) = (Instant::now(), String::new());
     pair.wait("one that serves, and both nodes active", |pair| {
@@ -73,7 +72,7 @@ fn at_rest(pair: &Pair) -> String {
     who
 }
 
-/// Stops and goes on as planned; gives the moment of the end.
+/// Freezes and resumes the processes as planned, and returns the end time.
 fn stand_still(pair: &mut Pair, plan: &Plan, owner: &str, from: Instant) -> Instant {
     let mut events: Vec<(Duration, usize, Signal)> = Vec::new();
     for (index, stop) in plan.0.iter().enumerate() {
@@ -89,7 +88,7 @@ fn stand_still(pair: &mut Pair, plan: &Plan, owner: &str, from: Instant) -> Inst
             stopped[index] = processes(member, plan.0[index].part);
         }
         for process in &stopped[index] {
-            // A hands that was stopped is replaced by its heart; it is gone then.
+            // A frozen hands process may have been replaced meanwhile.
             let _ = pidfd_send_signal(process, signal);
         }
     }

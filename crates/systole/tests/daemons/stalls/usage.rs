@@ -1,14 +1,12 @@
-//! What the daemons of a machine take for themselves, so that a long run can tell whether it grows.
-//! Not here: processor time, which is a matter of benchmarks.
+//! Measures a daemon's memory, descriptors, threads and state files, to detect leaks in long runs.
 
 use crate::pair::Member;
 use std::path::Path;
 
-/// Memory may be this much more at the end: what an allocator touches late, no leak of the smallest message once a
-/// second.
+/// The tolerated memory growth. It covers the allocator's late page use, but not a small leak every second.
 const MEMORY_SLACK_KIB: u64 = 64;
 
-/// Of heart and hands together.
+/// The combined usage of the heart and hands processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     processes: usize,

@@ -1,7 +1,6 @@
-//! Files that people have, as sites and old pages show them: each as ha.cf and haresources of the machines alpha and beta.
-//! Not here: what is tried with them.
+//! Sample configurations from real sites and old tutorials, as ha.cf and haresources for alpha and beta.
 
-/// What most have; where only the times matter.
+/// The common links and nodes, for samples in which only the timing differs.
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\nauto_failback on\nnode alpha beta\n";
 const WEB: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
@@ -70,7 +69,7 @@ const GROUPS: [&str; 17] = [
 pub const SCRIPTS: [&str; 8] =
     ["Filesystem", "drbddisk", "haproxy", "mariadb", "mysql", "postgresql", "redis-server", "slapd"];
 
-/// All of them.
+/// Returns every sample as ha.cf and haresources.
 pub fn all() -> Vec<(String, String)> {
     let times = TIMES.iter().map(|times| (format!("{times}{MEDIA}"), WEB.to_owned()));
     let heads = HEADS.iter().map(|head| ((*head).to_owned(), WEB.to_owned()));

@@ -29,7 +29,8 @@ fn upgrade_both(first: Side) {
     let before = stored();
 
     upgrade_node(&mut pair, first);
-    let unverified = format!("both nodes use the same store, because {} runs an earlier version", first.other().name());
+    let unverified =
+        format!("both nodes use the same witness store, because {} runs an earlier version", first.other().name());
     shows(&pair, pair.at(first), 0, &unverified);
     no_split_makes_two_owners(&pair);
 

@@ -45,8 +45,8 @@ fn the_first_notification_of_a_lost_quorum_names_the_outage_and_the_command() {
 fn the_notification_of_a_harmless_partition_says_in_its_subject_where_the_group_runs() {
     let (pair, _pi) = shop_with_witness();
     split(&pair, true);
-    let text = notification(&pair, "alpha is dead: nothing was heard of it");
-    assert!(text.starts_with("beta cannot reach alpha, but the witness pi hears it; shop runs on alpha\n"), "{text}");
+    let text = notification(&pair, "alpha is dead: no heartbeat for");
+    assert!(text.starts_with("beta cannot reach alpha, but the witness pi can; shop runs on alpha\n"), "{text}");
 }
 
 #[test]
@@ -58,9 +58,9 @@ fn a_node_that_boots_without_a_quorum_promises_no_time_and_no_protection() {
     pair.edit(|text| text.replace("initdead 6", "initdead 600"));
     pair.beta.node.power_on().unwrap();
     pair.beta.start();
-    shows(&pair, &pair.beta, 2, "the witness pi does not count");
+    shows(&pair, &pair.beta, 2, "the witness pi is not usable");
     let (_, status) = output(&pair.beta, &["status"]);
-    assert!(!status.contains("takes it at"), "{status}");
+    assert!(!status.contains("will start it at"), "{status}");
     shows(&pair, &pair.beta, 2, "there is no quorum");
 
     says(&pair.beta, &["takeover", "--now"], 0, "");
@@ -77,9 +77,9 @@ fn a_healthy_node_that_misses_one_of_two_peers_blames_the_network() {
     wait_until_verified(&pair);
     pair.wait("the third node to count", |_| Ok(voices(&pi)["rule"] == "majority"));
     split(&pair, true);
-    shows(&pair, &pair.beta, 1, "this node cannot reach node alpha, but pi hears it");
+    shows(&pair, &pair.beta, 1, "this node cannot reach node alpha, but pi sees it");
     let (_, status) = output(&pair.beta, &["status"]);
-    assert!(!status.contains("leaving or cannot act") && !status.contains("down for"), "{status}");
+    assert!(!status.contains("cannot start services at the moment") && !status.contains("down for"), "{status}");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn an_emptied_store_is_no_sign_that_a_dead_node_serves() {
     pi.sh("mv /var/ha/shop /var/ha/lost");
     pair.wait("the outage in the status", |pair| {
         let (code, status) = output(&pair.beta, &["status"]);
-        assert!(!status.contains("hears it"), "{status}");
+        assert!(!status.contains("sees it") && !status.contains("still sees"), "{status}");
         Ok(code == Some(2) && status.contains("there is no quorum"))
     });
 }

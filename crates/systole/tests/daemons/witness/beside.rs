@@ -88,7 +88,7 @@ fn the_same_faults() {
         pair.idle(if fault == 0 { LASTS } else { 2 * LASTS }).unwrap();
         let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
         let (two, holders) = (pair.two_since(from).unwrap(), pair.holders.now().unwrap());
-        println!("{peer:?}, {}: no page {gap:.2?}, two owners {two:.2?}, then held by {holders:?}", FAULTS[fault]);
+        println!("{peer:?}, {}: no page {gap:.2?}, split brain {two:.2?}, then held by {holders:?}", FAULTS[fault]);
     };
     for peer in [Peer::Systole, Peer::Pacemaker, Peer::Keepalived] {
         std::thread::scope(|scope| (0..FAULTS.len()).for_each(|fault| drop(scope.spawn(move || measure(peer, fault)))));

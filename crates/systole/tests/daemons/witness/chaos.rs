@@ -1,5 +1,4 @@
-//! The promise of `status` with real daemons: after random half-broken faults, a pair that is fine survives the loss of a node.
-//! Not here: the same in virtual time (systole-sim, oracle/ready.rs).
+//! After random partial faults, a pair whose `status` is fine must survive the loss of a node.
 
 use super::progress::{fill_state_directory, firewall, remove_firewall};
 use super::{THIRD, folders, says, split, three};

@@ -51,7 +51,7 @@ fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (Pair, Member, T)) {
                 pair.idle(Duration::from_millis(100))?;
                 let status = pair.beta.systole(&["status"]);
                 Ok(status.code() == Some(1)
-                    && ["does not count", "does not work"].iter().any(|it| status.out.contains(it)))
+                    && ["is not usable", "does not work"].iter().any(|it| status.out.contains(it)))
             });
             println!("{kind}, deadtime {deadtime}, {fault}: {:.1?}", broken.elapsed());
         }

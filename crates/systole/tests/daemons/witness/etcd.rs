@@ -66,9 +66,9 @@ fn the_loss_of_the_leader_moves_nothing_and_no_split_makes_two_owners() {
     let line = format!("#@ witness etcd:https://{}/ha cacert=/etc/ha.d/etcd.crt", MEMBERS.map(endpoint).join(","));
     let (mut pair, pi) = three(TIMES, &line);
     let members = cluster(&pair, &pi);
-    says(&pair.alpha, &["witness", "test"], 1, "it asks for a login");
+    says(&pair.alpha, &["witness", "test"], 1, "etcd requires a login");
     let refused = pair.alpha.node.sh("echo ha:wrong | systole witness setup").unwrap();
-    assert!(refused.code() == Some(1) && refused.err.contains("refuses the login"), "{refused:?}");
+    assert!(refused.code() == Some(1) && refused.err.contains("refused the login"), "{refused:?}");
     pair.alpha.sh("echo ha:hunter2 | systole witness setup");
     pair.beta.sh("ETCDCTL_USER=ha:hunter2 systole witness setup");
     pair.up();
@@ -77,7 +77,7 @@ fn the_loss_of_the_leader_moves_nothing_and_no_split_makes_two_owners() {
     // During a partition the active node depends on etcd for its lease.
     let from = Instant::now();
     split(&pair, true);
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("hears it")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("still sees it")));
     let states = pi.sh(&etcdctl("--user root:root endpoint status"));
     let leader = states.lines().position(|line| line.split(", ").nth(4) == Some("true")).unwrap();
     members[leader].signal(Signal::KILL).unwrap();

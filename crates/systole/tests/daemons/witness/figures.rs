@@ -13,7 +13,7 @@ use systole_wire::{Keys, Method, Session, Stamp};
 const TUTORIAL: &str = "keepalive 2\ndeadtime 10\ninitdead 20\n";
 const PAIRS: usize = 1000;
 
-/// Calls `measure` on a pair that serves: without a witness, with a machine, and with a folder behind SSH.
+/// Calls `measure` on a serving pair without a witness, with a witness daemon, and with a directory over SSH.
 fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut Pair) -> T) {
     let mut all = [const { Vec::new() }; 3];
     for _ in 0..runs {
@@ -41,7 +41,8 @@ fn power_cuts() {
     let _alone = Turn::alone();
     with_each("power cut to the page", 5, |pair| {
         pair.browse(Duration::from_millis(5)).unwrap();
-        // A node that has just looked at its folder for the first time goes by no sign before the next beat.
+        // After its first read of the witness store, a node needs one more heartbeat before it uses fast failure
+        // detection.
         pair.idle(Duration::from_secs(4)).unwrap();
         let cut = pair.alpha.power_cut();
         pair.first_page("beta", cut).unwrap() - cut
@@ -51,7 +52,7 @@ fn power_cuts() {
 #[test]
 #[ignore = "make bench-lab"]
 fn splits() {
-    with_each("18 s apart: two owners, and the longest time without a page", 1, |pair| {
+    with_each("partition of 18 s: split brain, and the longest outage", 1, |pair| {
         let from = Instant::now();
         split(pair, true);
         pair.idle(Duration::from_secs(18)).unwrap();

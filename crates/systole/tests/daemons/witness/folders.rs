@@ -1,4 +1,4 @@
-//! A folder as the witness, behind a real sshd.
+//! A witness directory behind a real sshd.
 
 use super::readiness::wait_until_verified;
 use super::{STORE_TIMES, THIRD, TIMES, follow, no_split_makes_two_owners, says, shows, three, voices};
@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Instant;
 use systole_lab::{Process, require_program, skip};
 
-/// The user ha, who lets root of both nodes in as a person would be let in.
+/// Creates the user ha, with SSH access for root of both nodes.
 pub(super) fn account(pair: &Pair, pi: &Member) {
     ["ssh", "ssh-keygen"].into_iter().for_each(require_program);
     pi.sh("echo 'ha:*:4000:4000::/var/ha:/bin/sh' >>/etc/passwd; mkdir -p /run/sshd /var/ha/.ssh");
@@ -39,9 +39,9 @@ pub(super) fn sshd(pair: &Pair, pi: &Member) -> Process {
 fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() {
     let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
-    says(&pair.alpha, &["witness", "test"], 1, "witness.key is missing: systole witness setup");
+    says(&pair.alpha, &["witness", "test"], 1, "witness.key is missing. Run: systole witness setup");
     says(&pair.alpha, &["witness", "setup"], 0, "answers in");
-    // Where nobody can log in, the line is printed.
+    // If the login fails, the line for authorized_keys is printed.
     pair.beta.sh("rm ~root/.ssh/id_*");
     let printed = pair.beta.systole(&["witness", "setup"]);
     assert!(printed.err.contains("add the line above"), "{}", printed.err);
@@ -58,7 +58,7 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
     let from = Instant::now();
     pi.node.silence(true).unwrap();
     follow(&pair, "pair");
-    pair.wait("the reason", |pair| Ok(pair.alpha.shown()["troubles"].to_string().contains("shop does not count")));
+    pair.wait("the reason", |pair| Ok(pair.alpha.shown()["troubles"].to_string().contains("shop is not usable")));
     pi.node.silence(false).unwrap();
     follow(&pair, "majority");
     pair.undisturbed("beta", from);
@@ -66,28 +66,29 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
     pair.page("alpha", cut);
 }
 
-/// As where the mount is missing: each would say yes to its own node.
+/// This happens if the share is not mounted. Each directory would vote for its own node.
 #[test]
 fn two_folders_of_one_name_do_not_count() {
     let (mut pair, _pi) = three(TIMES, "#@ witness dir:/var/nas");
     for member in pair.both() {
-        says(member, &["witness", "setup"], 0, "lies on a disk of this machine");
+        says(member, &["witness", "setup"], 0, "It is on a local disk");
     }
     pair.up();
     follow(&pair, "pair");
-    shows(&pair, &pair.alpha, 1, "no third voice counts because of node beta: it finds another folder");
+    shows(&pair, &pair.alpha, 1, "the quorum does not work because of node beta:");
+    shows(&pair, &pair.alpha, 1, "points to a different directory than on this node");
     let quorum = voices(&pair.beta);
     assert!(quorum["rule"] == "pair" && quorum["lease_ms"].is_null(), "{quorum}");
 }
 
-/// `status` sends a person to `witness test` just then.
+/// `status` recommends `witness test` in exactly this situation.
 #[test]
 fn the_commands_end_although_the_mount_hangs() {
     let disk = std::fs::File::options().read(true).write(true).open("/dev/fuse");
     let disk = disk.unwrap_or_else(|error| skip(format_args!("/dev/fuse: {error}")));
     let (pair, _pi) = three(TIMES, "#@ witness dir:/var/nas/ha");
     pair.alpha.sh("mkdir /var/nas");
-    // Nobody reads what the kernel asks of this file system.
+    // No process serves this FUSE mount, so every access hangs.
     let mut mount = Command::new("nsenter");
     mount.args(["--all", "--root", "--wd", "--target", &pair.alpha.node.pid().unwrap().to_string()]);
     mount.args(["mount", "-cint", "fuse", "-o", "fd=0,rootmode=40755,user_id=0,group_id=0", "hangs", "/var/nas"]);
@@ -99,6 +100,9 @@ fn the_commands_end_although_the_mount_hangs() {
             .sh(&format!("SYSTOLE_TEST_TIMERS=witness-store-timeout=1000 systole witness {verb} 2>&1"))
             .unwrap();
         let said = done.out.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(done.code() == Some(1) && said.contains("does not count: it does not answer within 1 s"), "{done:?}");
+        assert!(
+            done.code() == Some(1) && said.contains("is not usable: the witness store does not answer within 1 s"),
+            "{done:?}"
+        );
     }
 }

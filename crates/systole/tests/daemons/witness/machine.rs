@@ -18,7 +18,7 @@ fn a_store_on_one_of_the_nodes_degrades_both() {
         shows(&pair, member, 1, "the witness runs on node alpha, so no failover is possible when alpha fails");
         assert!(!output(member, &["status"]).1.contains("Protection level 3 of 4"));
     }
-    says(&pair.alpha, &["witness", "test"], 1, "move it to a third machine");
+    says(&pair.alpha, &["witness", "test"], 1, "move the witness to a third host");
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_key_rotation_says_that_the_witness_needs_the_new_key() {
     let said = pair.beta.sh(&format!("echo '{}' | systole keys rotate --join 2>&1", line().trim()));
     assert!(first.wait(TIMEOUT).unwrap().is_some_and(|status| status.success()));
     assert!(said.contains("The witness pi still has the old key"), "{said}");
-    shows(&pair, &pair.alpha, 1, "the witness pi does not count");
-    says(&pair.alpha, &["witness", "test"], 1, "after `systole keys rotate` copy authkeys to it");
+    shows(&pair, &pair.alpha, 1, "the witness pi is not usable");
+    says(&pair.alpha, &["witness", "test"], 1, "copy authkeys to it after `systole keys rotate`");
     write(&pi.node, "authkeys", &pair.alpha.sh("cat /etc/ha.d/authkeys"), 0o600);
     wait_until_verified(&pair);
 }

@@ -48,9 +48,9 @@ fn a_write_that_a_mount_loses_without_an_error_is_noticed() {
     let (mut pair, pi, _processes) = with_sshfs(STORE_TIMES);
     pair.up();
     wait_until_verified(&pair);
-    // Also the room that the removal of old names would free.
+    // Hard-link the entries first, so that removing old ones frees no space.
     pi.sh("cp -al /var/share/ha /var/share/snapshot; cat /dev/zero >/var/share/film; true");
-    shows(&pair, &pair.beta, 1, "a write that it accepted cannot be read back");
+    shows(&pair, &pair.beta, 1, "data written to the witness store cannot be read back");
     follow(&pair, "pair");
     says(&pair.beta, &["witness", "test"], 1, "cannot be read back");
 }
@@ -70,7 +70,7 @@ fn an_rclone_mount_answers_from_its_cache_and_never_counts() {
     });
     pair.up();
     for member in pair.both() {
-        shows(&pair, member, 1, "a mount answers from its cache");
+        shows(&pair, member, 1, "a mount serves cached data");
     }
     follow(&pair, "pair");
 }

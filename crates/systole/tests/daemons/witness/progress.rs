@@ -49,7 +49,7 @@ fn with_unpersisted_rule(full: Side) -> (Pair, Member) {
     pi.stop();
     pair.wait("one node to change its rule", |pair| Ok(rule_file(&pair.alpha) != rule_file(&pair.beta)));
     pi.start();
-    let finding = format!("{} has not persisted a change of the quorum rule", pair.at(full).name());
+    let finding = format!("{} cannot save its quorum state", pair.at(full).name());
     pair.both().into_iter().for_each(|member| shows(&pair, member, 1, &finding));
     (pair, pi)
 }
@@ -80,7 +80,7 @@ fn the_arp_probes_of_a_node_without_quorum_do_not_hold_the_majority_back() {
     pi.start();
     pair.up();
     for (active, standby) in [(&pair.alpha, &pair.beta), (&pair.beta, &pair.alpha)] {
-        pair.both().into_iter().for_each(|member| shows(&pair, member, 0, "two of three decide"));
+        pair.both().into_iter().for_each(|member| shows(&pair, member, 0, "3 of 3 votes (2 needed)"));
         let from = Instant::now();
         firewall(active, "output");
         firewall(active, "input");

@@ -39,7 +39,7 @@ fn a_directory_that_is_restored_from_a_backup_is_repaired_before_it_counts_again
     pi.sh("mkdir /var/ha/backup; cp -a /var/ha/shop/mark.* /var/ha/shop/right.009000000000.* /var/ha/backup; chown 4000 /var/ha/backup");
     split(&pair, true);
     pair.wait("numbers of the lease", |_| Ok(pi.sh("ls /var/ha/shop").contains("000000000003\n")));
-    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("hears it")));
+    pair.wait("beta to say why it waits", |pair| Ok(pair.beta.why().contains("still sees it")));
     split(&pair, false);
     pair.both_active();
     wait_until_verified(&pair);
@@ -56,7 +56,7 @@ fn a_directory_that_is_restored_from_a_backup_is_repaired_before_it_counts_again
 fn a_node_that_cannot_reach_the_active_one_says_where_the_service_runs() {
     let (pair, _pi) = with_machine();
     split(&pair, true);
-    shows(&pair, &pair.beta, 1, "runs on alpha, which this node cannot reach; the witness pi still hears it");
+    shows(&pair, &pair.beta, 1, "runs on alpha, which this node cannot reach; the witness pi still sees alpha");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn a_standby_that_shuts_down_leaves_a_service_that_needs_no_witness() {
     pair.beta.stop();
     shows(&pair, &pair.alpha, 1, "node beta was shut down");
     pi.power_cut();
-    shows(&pair, &pair.alpha, 1, "the witness pi does not count");
+    shows(&pair, &pair.alpha, 1, "the witness pi is not usable");
     pair.undisturbed("alpha", from);
 }
 
@@ -94,7 +94,7 @@ fn two_nodes_stay_a_pair_until_the_third_is_heard() {
         pair.both_active();
         pair.settled("alpha");
     }
-    shows(&pair, &pair.beta, 1, "pi has never been heard, so the two other nodes act as a pair");
+    shows(&pair, &pair.beta, 1, "pi has never joined the cluster, so the other two nodes act as a pair");
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
 }

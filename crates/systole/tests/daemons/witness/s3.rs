@@ -44,7 +44,7 @@ fn with_an_object_store_no_split_makes_two_owners() {
     let (mut pair, _pi, _minio) = with_store(STORE_TIMES, MINIO);
     let (key, secret) = Minio::KEYS.split_once(':').unwrap();
     pair.alpha.node.write("witness.s3", &format!("{key}:wrong"), 0o600).unwrap();
-    says(&pair.alpha, &["witness", "test"], 1, "it answers 403 (SignatureDoesNotMatch");
+    says(&pair.alpha, &["witness", "test"], 1, "returned HTTP 403 (SignatureDoesNotMatch");
     pair.alpha.sh(&format!("AWS_ACCESS_KEY_ID={key} AWS_SECRET_ACCESS_KEY={secret} systole witness setup"));
     pair.beta.sh(&format!("rm /etc/ha.d/witness.s3; printf '{key}\\r\\n{secret}\\r\\n' | systole witness setup"));
     assert_eq!(pair.beta.sh("stat -c %a /etc/ha.d/witness.s3"), "600\n");
@@ -60,7 +60,7 @@ fn the_standby_may_shut_down_before_the_loss_of_the_store_is_noticed() {
         drop(minio);
         pair.beta.stop();
     });
-    shows(&pair, &pair.alpha, 1, "shop/ha does not count");
+    shows(&pair, &pair.alpha, 1, "shop/ha is not usable");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_store_that_checks_first_and_writes_later_fails_the_test() {
         written.lock().unwrap().insert(request.path.clone());
         Some(response(200, ""))
     });
-    says(&pair.alpha, &["witness", "test"], 1, "it gives one name away twice");
+    says(&pair.alpha, &["witness", "test"], 1, "does not create files atomically");
 }
 
 #[test]

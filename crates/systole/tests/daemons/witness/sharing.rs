@@ -38,6 +38,6 @@ fn two_clusters_with_the_same_node_names_are_both_degraded() {
     Disk::require();
     let disk = Disk::new("/var/nas");
     for pair in &[cluster(&disk, ["alpha", "beta"]), cluster(&disk, ["alpha", "beta"])] {
-        shows(pair, &pair.alpha, 1, "give each cluster a directory of its own");
+        shows(pair, &pair.alpha, 1, "give each cluster its own directory");
     }
 }

@@ -25,7 +25,12 @@ fn a_changed_directory_is_noticed_and_setup_replaces_the_line_of_the_key() {
     let _sshd = nas(&pair, &pi);
     says(&pair.alpha, &["witness", "setup"], 0, WORKS);
     pair.edit(|text| text.replace("/first", "/second"));
-    says(&pair.alpha, &["witness", "test"], 1, "the key is restricted to the directory first: systole witness setup");
+    says(
+        &pair.alpha,
+        &["witness", "test"],
+        1,
+        "the SSH key is restricted to the directory first. Run: systole witness setup",
+    );
     says(&pair.alpha, &["witness", "setup"], 0, WORKS);
     assert_eq!(pi.sh("test -d /var/ha/second && grep -c ^command= /var/ha/.ssh/authorized_keys"), "1\n");
 }

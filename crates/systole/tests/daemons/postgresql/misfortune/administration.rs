@@ -1,5 +1,5 @@
-//! What administrators do to a running database, mistakes included. These use Debian's tools and Systole's, so Patroni is spared.
-//! Not here: failures of machines and networks (misfortune.rs).
+//! Administrators' actions on a running database, including mistakes. They use Debian's and Systole's tools, so they do
+//! not apply to Patroni.
 
 use super::super::site::{Site, version};
 use rustix::process::Signal;
@@ -23,7 +23,7 @@ pub enum Action {
     Rebuild,
 }
 
-/// The command may be refused, or find the server down, right after another misfortune.
+/// Runs a command that may fail right after another fault.
 fn attempt(site: &Site, machine: usize, line: &str) {
     match site.at(machine).node.sh(line) {
         Ok(ended) if ended.status.success() => {}

@@ -60,9 +60,9 @@ fn a_client_certificate_that_only_root_can_read_is_used_and_each_mistake_is_name
     }
     let tls = "--cert-file /etc/server.crt --key-file /etc/server.key --client-cert-auth --trusted-ca-file /etc/ca.crt";
     let _etcd = start(&pair, &pi, "https", tls);
-    says(&pair.alpha, TEST, 1, "name its authority with cacert=");
+    says(&pair.alpha, TEST, 1, "specify the CA certificate with cacert=");
     pair.edit(|text| text.replace("/ha\n", "/ha cacert=/etc/ca.crt\n"));
-    says(&pair.alpha, TEST, 1, "name a valid one with cert= and key=");
+    says(&pair.alpha, TEST, 1, "specify a valid one with cert= and key=");
     pair.edit(|text| text.replace(".crt\n", ".crt cert=/etc/named.crt key=/etc/unnamed.key\n"));
     says(&pair.alpha, TEST, 1, "must be a matching pair");
     pair.edit(|text| text.replace("unnamed", "named"));
@@ -81,9 +81,9 @@ fn a_changed_password_shows_in_status_and_setup_repairs_it_without_a_restart() {
     wait_until_verified(&pair);
     etcdctl(&pi, "user add guest:guest");
     etcdctl(&pi, "user passwd ha --interactive=false <<<hunter3");
-    shows(&pair, &pair.alpha, 1, "it refuses the login");
+    shows(&pair, &pair.alpha, 1, "etcd refused the login");
     pair.write("witness.etcd", "guest:guest\n", 0o600);
-    shows(&pair, &pair.alpha, 1, "it needs a user who may read and write /ha/");
+    shows(&pair, &pair.alpha, 1, "the etcd user needs read and write permission on /ha/");
     for member in pair.both() {
         member.sh("echo ha:hunter3 | systole witness setup");
     }
@@ -108,7 +108,12 @@ fn a_full_etcd_shows_in_status_with_its_fix() {
     pair.up();
     wait_until_verified(&pair);
     pi.sh(&format!("while head -c 400000 /dev/zero | {ETCDCTL} put film; do :; done"));
-    shows(&pair, &pair.beta, 1, "database space exceeded); if it is full: etcdctl compact, defrag, and alarm disarm");
+    shows(
+        &pair,
+        &pair.beta,
+        1,
+        "database space exceeded); if etcd is full, run: etcdctl compact, defrag, and alarm disarm",
+    );
     let deleted: serde_json::Value = serde_json::from_str(&pi.sh(&format!("{ETCDCTL} del film -w json"))).unwrap();
     for words in [&format!("compact --physical {}", deleted["header"]["revision"]), "defrag", "alarm disarm"] {
         pi.sh(&format!("{ETCDCTL} {words}"));
@@ -126,7 +131,7 @@ fn an_etcd_that_is_restored_from_a_snapshot_is_repaired_before_it_counts_again()
     pair.up();
     wait_until_verified(&pair);
     split(&pair, true);
-    pair.wait_for_reason(&pair.beta, "hears it");
+    pair.wait_for_reason(&pair.beta, "still sees it");
     split(&pair, false);
     pair.both_active();
 
