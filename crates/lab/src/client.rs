@@ -1,9 +1,8 @@
-//! The person with the browser: a third machine on the switch.
-//! Not here: how it asks (prober.rs) and what it saw (timeline.rs).
+//! The HTTP client: a third host on the lab's switch.
 
 use crate::download::Download;
 use crate::namespace::{NETWORK, Namespace};
-use crate::prober::{LIMIT as PATIENCE, PERIOD, Prober};
+use crate::prober::{LIMIT as REQUEST_TIMEOUT, PERIOD, Prober};
 use crate::stop::Stop;
 use crate::switch::{Card, Switch};
 use anyhow::Result;
@@ -13,7 +12,7 @@ use std::time::Duration;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
-/// A network of its own with one card on the switch.
+/// A network namespace with one interface on the switch.
 #[derive(Debug)]
 pub struct Client {
     namespace: Namespace,
@@ -27,7 +26,7 @@ impl Client {
         Ok(Client { namespace })
     }
 
-    /// Starts asking `http://address/`, every 10 ms, until the prober is dropped.
+    /// Requests `http://address/` every 10 ms until the prober is dropped.
     ///
     /// # Errors
     /// The client's network cannot be entered.
@@ -35,15 +34,15 @@ impl Client {
         self.probe_every(address, PERIOD)
     }
 
-    /// The same with a period of one's own.
+    /// Like [`Client::probe`], with a custom interval.
     ///
     /// # Errors
     /// The client's network cannot be entered.
     pub fn probe_every(&self, address: impl Into<IpAddr>, period: Duration) -> Result<Prober> {
-        Prober::start(&self.namespace, address.into(), period, PATIENCE)
+        Prober::start(&self.namespace, address.into(), period, REQUEST_TIMEOUT)
     }
 
-    /// The same, and each request has so much time.
+    /// Like [`Client::probe_every`], with `limit` as the timeout of each request.
     ///
     /// # Errors
     /// The client's network cannot be entered.
@@ -51,7 +50,7 @@ impl Client {
         Prober::start(&self.namespace, address.into(), period, limit)
     }
 
-    /// Fetches a page slowly, until somebody is in a hurry.
+    /// Starts a download that is throttled until [`Download::finish`] is called.
     ///
     /// # Errors
     /// The client's network cannot be entered.
@@ -59,7 +58,7 @@ impl Client {
         Download::start(&self.namespace, address.into(), path)
     }
 
-    /// Its card down, so that it answers nothing, or up again.
+    /// Takes the client's interface down, or brings it up again.
     ///
     /// # Errors
     /// The client's network cannot be entered.
@@ -68,7 +67,7 @@ impl Client {
         self.run(&format!("ip link set eth0 {state}"))
     }
 
-    /// Runs a command in its network; blanks separate the words.
+    /// Runs a command in the client's network namespace. The arguments are split at spaces.
     ///
     /// # Errors
     /// The command fails.
@@ -76,13 +75,13 @@ impl Client {
         self.namespace.run(&command.split(' ').collect::<Vec<_>>(), LIMIT)?.ok(command).map(drop)
     }
 
-    /// Process id that `nsenter --net --target` takes.
+    /// Returns the PID to pass to `nsenter --net --target`.
     pub fn pid(&self) -> u32 {
         self.namespace.pid()
     }
 }
 
-/// Gives the machine's only card its address and lifts it.
+/// Assigns the address to eth0 and brings the interface up.
 pub(crate) fn card_up(machine: &Namespace, address: &str) -> Result<()> {
     machine.run(&["ip", "address", "add", address, "broadcast", "+", "dev", "eth0"], LIMIT)?.ok("ip address add")?;
     machine.run(&["ip", "link", "set", "eth0", "up"], LIMIT)?.ok("ip link set eth0 up")?;

@@ -1,5 +1,5 @@
-//! `systole demo`: the tutorial's pair on this one machine, every failure of the tutorial and more, measured.
-//! Here: the order of the steps and the verdict. Not here: what a step does (steps.rs), how it looks (report.rs).
+//! `systole demo`: runs the tutorial's two-node cluster on this host, injects failures and measures each outage. This
+//! module defines the order of the steps.
 
 use crate::{Pair, Stop};
 use anyhow::{Context, Result, bail};
@@ -16,24 +16,24 @@ mod steps;
 
 use report::Report;
 
-/// The tutorial's times, as its ha.cf has them.
+/// The deadtime in the tutorial's ha.cf.
 const DEADTIME: Duration = Duration::from_secs(10);
-/// Longer than any wait that ends well: initdead, a cold boot and a slow machine.
+/// The timeout of a wait. It covers initdead, a cold boot and a slow host.
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// What the command line chose.
+/// The command-line options of the demo.
 #[derive(Debug, Clone)]
 pub struct DemoOptions {
     /// Leave the pair running afterwards, until a signal comes.
     pub keep: bool,
-    /// The program under test; its own file, usually.
+    /// The program under test, usually the current executable.
     pub program: PathBuf,
 }
 
 type Step = fn(&mut Pair, &mut Report) -> Result<()>;
 
-/// Which pair does a step. The first one follows the tutorial from its beginning; what takes long without needing what was
-/// before has a pair of its own meanwhile.
+/// The cluster that runs a step. One follows the tutorial from the start; slow, independent steps run in parallel on
+/// clusters of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     Tutorial,
@@ -44,29 +44,33 @@ enum Place {
     Filter,
 }
 
-/// The steps, titled after the chapters and sentences of the tutorial.
+/// The steps, in the order in which they are printed.
 const STEPS: &[(Place, &str, Step)] = &[
     (
         Place::Tutorial,
-        "1.a The serial line: \"echo test > /dev/ttyS0\" there, \"cat < /dev/ttyS0\" here",
+        "Test the serial link: \"echo test > /dev/ttyS0\" on one node, \"cat < /dev/ttyS0\" on the other",
         steps::serial,
     ),
-    (Place::Tutorial, "1.b The files ha.cf, haresources and authkeys, letter by letter as printed", files::step),
-    (Place::Tutorial, "2. Starting the service on both nodes", steps::start),
-    (Place::Tutorial, "2. \"ps aux | grep apache\" on the slave: Apache does not run there", steps::absent),
-    (Place::Tutorial, "2. The browser at 192.168.1.236 shows the master's name", steps::page),
-    (Place::Tutorial, "2. Unplug the RJ45 of the master, reload: the slave's name has appeared", steps::cable),
-    (Place::Power, "The mains plug of the master is pulled, and it comes back", steps::power),
-    (Place::Power, "The same without the null-modem, as on virtual machines", steps::pulse),
-    (Place::Kill, "The daemon of the master is killed (kill -9)", steps::kill),
-    (Place::Kill, "All processes of Apache on the master are killed (kill -9)", services::killed),
-    (Place::Hang, "Apache on the master hangs (kill -STOP)", services::hung),
-    (Place::Stop, "The daemon of the master is stopped for a while (kill -STOP)", silence::stopped),
-    (Place::Filter, "A firewall eats all beats and the serial line is out, both machines live", silence::filtered),
-    (Place::Tutorial, "The daemon of the master is stopped in good order", steps::stop),
+    (Place::Tutorial, "Check and fix the faulty ha.cf, haresources and authkeys of a Heartbeat tutorial", files::step),
+    (Place::Tutorial, "Start Systole on both nodes", steps::start),
+    (Place::Tutorial, "Check that Apache runs only on the active node", steps::absent),
+    (Place::Tutorial, "Check that the active node serves http://192.168.1.236/", steps::page),
+    (Place::Tutorial, "Unplug the active node's network cable, then plug it back in", steps::cable),
+    (Place::Power, "Cut the active node's power, then boot it again", steps::power),
+    (Place::Power, "Cut the active node's power without a serial link, as on virtual machines", steps::pulse),
+    (Place::Kill, "Kill the daemon on the active node (kill -9)", steps::kill),
+    (Place::Kill, "Kill all Apache processes on the active node (kill -9)", services::killed),
+    (Place::Hang, "Freeze Apache on the active node (kill -STOP)", services::hung),
+    (Place::Stop, "Freeze the daemon on the active node (kill -STOP), then resume it", silence::stopped),
+    (
+        Place::Filter,
+        "Block all heartbeats with a firewall rule and unplug the serial link, while both nodes stay up",
+        silence::filtered,
+    ),
+    (Place::Tutorial, "Shut down the daemon on the active node cleanly", steps::stop),
 ];
 
-/// Runs the demo and prints it. True when every step passed. Nothing is left behind when this returns.
+/// Runs the demo, prints its report and cleans up. Returns whether every step passed.
 ///
 /// # Errors
 /// Interrupted, or the two machines could not be set up at all.
@@ -79,10 +83,11 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
         }
     }
     let mut report = Report::new(stop);
-    report.say("Two machines, nico.test.local (the master) and dracofeu (the slave), are being set up on this one:");
-    report.say("namespaces of their own, a switch, a null-modem, a client that asks for the page every 10 ms.");
-    report.say("Five more such pairs do the steps that take long, meanwhile.");
-    let mut pair = Pair::of_tutorial(stop, &options.program).context("the two machines could not be set up")?;
+    report.say("Two machines are being created on this host: nico.test.local (active) and dracofeu (standby).");
+    report
+        .say("They run in namespaces, joined by a switch and a serial link. A client requests a web page every 10 ms.");
+    report.say("Five more clusters run the slow steps in parallel.");
+    let mut pair = Pair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;
     std::thread::scope(|scope| {
         let others = [Place::Power, Place::Kill, Place::Hang, Place::Stop, Place::Filter].map(|place| {
             let mut report = report.beside();
@@ -90,7 +95,7 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
         });
         let followed = follow(Place::Tutorial, &mut pair, &mut report);
         for other in others {
-            report.add(other.join().unwrap_or_else(|_| bail!("a pair of machines was lost"))?);
+            report.add(other.join().unwrap_or_else(|_| bail!("the thread of a demo cluster panicked"))?);
         }
         followed
     })?;
@@ -101,13 +106,13 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
     Ok(report.passed())
 }
 
-/// The steps of a place that has machines of its own.
+/// Sets up a separate cluster and runs its steps.
 fn elsewhere(place: Place, options: &DemoOptions, stop: &Stop, report: &mut Report) -> Result<()> {
-    let mut pair = Pair::of_tutorial(stop, &options.program).context("two more machines could not be set up")?;
+    let mut pair = Pair::of_tutorial(stop, &options.program).context("cannot set up an additional demo cluster")?;
     follow(place, &mut pair, report)
 }
 
-/// Brings a pair up as the tutorial has it, without a word about it: that is told where the tutorial does it.
+/// Starts an additional cluster silently. The tutorial's cluster reports the same steps.
 fn prepared(place: Place, pair: &mut Pair, report: &Report) -> Result<()> {
     if place == Place::Tutorial || pair.alpha.daemon.is_some() {
         return Ok(());
@@ -116,7 +121,7 @@ fn prepared(place: Place, pair: &mut Pair, report: &Report) -> Result<()> {
     steps::start(pair, &mut report.unheard())
 }
 
-/// Does the steps of one place, one after the other, until one breaks.
+/// Runs one cluster's steps in order, and stops at the first that aborts.
 fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
     let mut steps = (1..).zip(STEPS).filter(|(_, (at, ..))| *at == place);
     while let Some((number, (_, title, step))) = steps.next() {
@@ -131,7 +136,7 @@ fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
         }
         let left: Vec<usize> = if ended.is_err() { steps.by_ref().map(|(number, _)| number).collect() } else { vec![] };
         if !left.is_empty() {
-            report.say("The steps that would follow on this pair build on this one; they were not run.");
+            report.say("The remaining steps on this cluster were skipped, because they depend on this one.");
         }
         report.end(number);
         left.into_iter().for_each(|number| report.end(number));
@@ -139,19 +144,19 @@ fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-/// Brings the pair up again and tells how to play with it, until a signal comes.
+/// Restarts the cluster, prints how to explore it, and waits for a signal.
 fn keep(pair: &mut Pair, report: &mut Report) -> Result<()> {
     report.say("");
-    report.say("The pair is brought up once more, and stays.");
+    report.say("Restarting the cluster and leaving it running.");
     pair.start_what_is_down()?;
     if let Err(error) = pair.home(report) {
         pair.stop().check()?;
-        report.say(&format!("It did not come up: {error:#}"));
+        report.say(&format!("The cluster did not start: {error:#}"));
     }
     for line in pair.how_to_play() {
         report.say(&line);
     }
     pair.stop().wait();
-    report.say("Ended; everything is being removed.");
+    report.say("Cleaning up.");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! An Ethernet cable from machine to machine: each sees a carrier as long as the other one has power and the cable is plugged.
-//! Not here: the switch, on which a port says nothing of who is at its other end.
+//! A direct Ethernet cable between two machines. Each has carrier while the cable is plugged in and the other has
+//! power.
 
 use crate::lab::Room;
 use crate::namespace::Namespace;
@@ -8,12 +8,12 @@ use anyhow::{Context, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// What its plug is called in a machine.
+/// The name of the cable's interface in each machine.
 pub const CARD: &str = "eth1";
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Gone with the lab. In truth two ports of a bridge of its own, whose lights go on and off together.
+/// A direct cable, emulated by a two-port bridge whose ports go up and down together. It is removed with the lab.
 #[derive(Debug)]
 pub struct DirectCable {
     room: Arc<Room>,
@@ -27,7 +27,7 @@ struct State {
     pulled: bool,
 }
 
-/// One plug, and the card that it is in with its address.
+/// One end of the cable, with its interface and address.
 #[derive(Debug, Clone)]
 pub struct DirectEnd {
     cable: Arc<DirectCable>,
@@ -41,19 +41,19 @@ impl DirectCable {
         let bridge = "direct";
         let make =
             "ip link add direct type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set direct up";
-        room.switch.run(&["bash", "-c", make])?.ok("a bridge for the direct cable")?;
+        room.switch.run(&["bash", "-c", make])?.ok("creating the bridge for the direct cable")?;
         Ok(Arc::new(DirectCable { room, bridge, state: Mutex::default() }))
     }
 
-    /// The plug of that number, 0 or 1, for a card with this address and prefix length.
+    /// Returns end 0 or 1 of the cable. `address` includes the prefix length.
     pub fn end(self: &Arc<DirectCable>, index: usize, address: &str) -> DirectEnd {
         DirectEnd { cable: Arc::clone(self), index, card: Card::new(CARD), address: address.to_owned() }
     }
 
-    /// Out, or in again.
+    /// Unplugs or reconnects the cable.
     ///
     /// # Errors
-    /// The lab does not obey.
+    /// A port cannot be reconfigured.
     pub fn pull(&self, pulled: bool) -> Result<()> {
         let mut state = self.lock();
         state.pulled = pulled;
@@ -74,26 +74,26 @@ impl DirectCable {
 }
 
 impl DirectEnd {
-    /// The machine has power, and a card for it.
+    /// Creates the interface in a running machine and connects it.
     pub(crate) fn plug_in(&self, machine: &Namespace) -> Result<()> {
         let mut state = self.cable.lock();
         let port = self.cable.room.switch.connect_to(machine, &self.card, self.cable.bridge)?;
-        *state.ports.get_mut(self.index).context("a cable has the ends 0 and 1")? = Some(port);
+        *state.ports.get_mut(self.index).context("the cable end must be 0 or 1")? = Some(port);
         for words in
             [&["address", "add", &self.address, "broadcast", "+", "dev", CARD][..], &["link", "set", CARD, "up"]]
         {
-            machine.run(&[&["ip"][..], words].concat(), LIMIT)?.ok("the card of the direct cable")?;
+            machine.run(&[&["ip"][..], words].concat(), LIMIT)?.ok("configuring the direct cable's interface")?;
         }
         self.cable.light(&state)
     }
 
-    /// Nothing of the machine is heard any more, and the other one still sees a carrier.
+    /// Drops the machine's traffic, while the peer still has carrier.
     pub(crate) fn hush(&self) -> Result<()> {
         let state = self.cable.lock();
         state.ports.get(self.index).into_iter().flatten().try_for_each(|port| self.cable.room.switch.silence(port))
     }
 
-    /// The machine has no power any more.
+    /// Removes the port of a machine that has lost power, so that the peer loses carrier.
     pub(crate) fn go_dark(&self) -> Result<()> {
         let mut state = self.cable.lock();
         let Some(port) = state.ports.get_mut(self.index).and_then(Option::take) else { return Ok(()) };

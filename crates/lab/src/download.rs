@@ -1,5 +1,4 @@
-//! One long download by a client on a thin line: a connection that lives through what happens to the servers.
-//! Not here: many short ones (prober.rs).
+//! A slow HTTP download, for testing whether a long-lived connection survives a switchover.
 
 use crate::namespace::{Namespace, enter_network};
 use anyhow::{Context, Result, bail};
@@ -15,9 +14,9 @@ use std::time::Duration;
 /// The bytes read between two pauses: 200 kB a second.
 const PIECE: usize = 4096;
 const PAUSE: Duration = Duration::from_millis(20);
-/// What the kernel keeps for a slow reader; with more of it the server would be done long before its client.
+/// The receive buffer size. With a larger buffer, the server would finish long before the client.
 const BUFFER: usize = 32 * 1024;
-/// A silence this long ends the download.
+/// The read timeout.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// A download under way.
@@ -45,18 +44,18 @@ impl Download {
         Ok(Download { shared, thread })
     }
 
-    /// How many bytes have come.
+    /// Returns the number of bytes received so far.
     pub fn got(&self) -> usize {
         self.shared.got.load(Ordering::SeqCst)
     }
 
-    /// Fetches the rest as fast as it comes; gives the page without its headers.
+    /// Downloads the rest at full speed, and returns the response body.
     ///
     /// # Errors
     /// The connection was lost, or there is no such page.
     pub fn finish(self) -> Result<Vec<u8>> {
         self.shared.hurry.store(true, Ordering::SeqCst);
-        self.thread.join().unwrap_or_else(|_| bail!("the thread of the download broke down"))
+        self.thread.join().unwrap_or_else(|_| bail!("the download thread panicked"))
     }
 }
 
@@ -71,7 +70,7 @@ impl Shared {
         stream.write_all(request.as_bytes())?;
         let (mut page, mut piece) = (Vec::new(), [0u8; PIECE]);
         loop {
-            match stream.read(&mut piece).with_context(|| format!("after {} bytes", page.len()))? {
+            match stream.read(&mut piece).with_context(|| format!("the download failed after {} bytes", page.len()))? {
                 0 => break,
                 count => page.extend_from_slice(piece.get(..count).unwrap_or_default()),
             }
@@ -80,9 +79,9 @@ impl Shared {
                 std::thread::sleep(PAUSE);
             }
         }
-        let end = page.windows(4).position(|four| four == b"\r\n\r\n").context("no page came")?;
+        let end = page.windows(4).position(|four| four == b"\r\n\r\n").context("incomplete HTTP response")?;
         if !page.starts_with(b"HTTP/1.1 200") {
-            bail!("the page was refused: {}", String::from_utf8_lossy(page.get(..end).unwrap_or_default()));
+            bail!("unexpected HTTP response: {}", String::from_utf8_lossy(page.get(..end).unwrap_or_default()));
         }
         Ok(page.split_off(end + 4))
     }

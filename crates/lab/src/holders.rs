@@ -1,5 +1,4 @@
-//! Which machine holds the service address, when: kernel events of every machine, on one clock.
-//! Not here: what the client sees of it.
+//! Records which machines have the service address over time, from their netlink events, on one clock.
 
 use crate::instrument;
 use crate::namespace::Namespace;
@@ -15,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A watch over one address on any number of machines. Ends when dropped.
+/// Monitors one address on any number of machines, until dropped.
 #[derive(Debug)]
 pub struct Holders {
     inner: Arc<Inner>,
@@ -35,7 +34,7 @@ struct Inner {
 struct Book {
     sockets: BTreeMap<String, Arc<OwnedFd>>,
     events: Vec<(Instant, String, bool)>,
-    /// Of the crowd: first and last moment at which one of it came up, and which are up.
+    /// For each machine, the additional addresses that are up, and when each was added.
     crowds: BTreeMap<String, Crowd>,
     trouble: Option<String>,
     ending: bool,
@@ -47,16 +46,18 @@ struct Crowd {
 }
 
 impl Holders {
+    /// Creates a monitor for `address`.
+    ///
     /// # Errors
-    /// No descriptors or thread to be had.
+    /// The pipe or thread cannot be created.
     pub fn new(address: Ipv4Addr) -> Result<Holders> {
         Holders::with_crowd(address, BTreeSet::new())
     }
 
-    /// Watches `address`, and beside it when the whole `crowd` of others is up on a machine.
+    /// Monitors `address`, and also records when the additional addresses in `crowd` are added.
     ///
     /// # Errors
-    /// No descriptors or thread to be had.
+    /// The pipe or thread cannot be created.
     pub fn with_crowd(address: Ipv4Addr, crowd: BTreeSet<Ipv4Addr>) -> Result<Holders> {
         let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         let inner = Arc::new(Inner { address, crowd, book: Mutex::default(), wake, asleep });
@@ -68,7 +69,7 @@ impl Holders {
         Ok(Holders { inner, thread: Some(thread) })
     }
 
-    /// From now on `machine`, which does not hold the address yet, is watched.
+    /// Starts monitoring a machine, which must not have the address yet.
     pub(crate) fn watch(&self, machine: &str, namespace: &Namespace) -> Result<()> {
         let socket = namespace.in_network(address_events)?;
         self.inner.book().sockets.insert(machine.to_owned(), Arc::new(socket));
@@ -76,13 +77,13 @@ impl Holders {
         Ok(())
     }
 
-    /// `machine` has lost its power at `at`: it holds nothing, and nothing of ours may keep its network alive.
+    /// Records that `machine` lost power at `at`. Closes its socket, which would keep its network namespace alive.
     pub(crate) fn forget(&self, machine: &str, at: Instant) {
         let mut book = self.inner.book();
         book.sockets.remove(machine);
         book.crowds.remove(machine);
-        // What its kernel said between `at` and now, of an address refreshed for example, nobody outside could hear
-        // any more; kept, it would hold the address for ever.
+        // Discard events after the power failure, such as a refresh. Otherwise the machine would appear to hold the
+        // address forever.
         book.events.retain(|(said, who, _)| who != machine || *said <= at);
         book.events.push((at, machine.to_owned(), false));
         drop(book);
@@ -101,7 +102,7 @@ impl Holders {
         Ok(held.into_iter().filter(|(_, present)| *present).map(|(machine, _)| machine).collect())
     }
 
-    /// For how long, between the two moments, two machines or more held it at once.
+    /// Returns the total time in the interval during which at least two machines had the address.
     ///
     /// # Errors
     /// Events were lost.
@@ -109,7 +110,7 @@ impl Holders {
         Ok(overlap(&self.events()?, from, until))
     }
 
-    /// How many times, between the two moments, a machine began to hold it.
+    /// Counts how often a machine gained the address during the interval.
     ///
     /// # Errors
     /// Events were lost.
@@ -132,7 +133,7 @@ impl Holders {
         Ok(events)
     }
 
-    /// When the first and the last address of the crowd came up on `machine`; nothing while one is missing there.
+    /// Returns when the first and last additional address were added on `machine`, or `None` if any is missing.
     ///
     /// # Errors
     /// Events were lost.
@@ -144,7 +145,7 @@ impl Holders {
     }
 
     fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
-        // The watching thread may not have had a processor since the kernel's last event.
+        // The monitoring thread may not have been scheduled since the last event.
         self.inner.collect();
         let book = self.inner.book();
         match &book.trouble {
@@ -166,7 +167,7 @@ impl Drop for Holders {
 
 impl Inner {
     fn book(&self) -> MutexGuard<'_, Book> {
-        // A panic elsewhere does not make the notes wrong.
+        // A panic in another thread leaves the recorded events valid.
         self.book.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
@@ -217,7 +218,7 @@ impl Inner {
                     for change in changes.iter().filter(|change| self.crowd.contains(&change.address)) {
                         let up = &mut crowds.entry(machine.clone()).or_default().up;
                         if change.present {
-                            // A refreshed lifetime is told again; the first moment counts.
+                            // Each lifetime refresh repeats the event, so keep the first time.
                             up.entry(change.address).or_insert(change.read);
                         } else {
                             up.remove(&change.address);
@@ -230,7 +231,7 @@ impl Inner {
     }
 }
 
-/// Time between the two moments during which at least two machines hold, by events in any order of time.
+/// Sums the time in the interval during which at least two machines have the address. The events may be unsorted.
 fn overlap(events: &[(Instant, String, bool)], from: Instant, until: Instant) -> Duration {
     let mut sorted: Vec<_> = events.iter().filter(|(at, ..)| *at <= until).collect();
     sorted.sort_by_key(|(at, ..)| *at);

@@ -1,10 +1,10 @@
-//! What measures, and what is a wire, does not wait for a processor: real ones have none to share with the machines.
-//! Not here: the priorities of what is measured.
+//! Real-time priority for threads that measure or emulate a cable. Real clients and cables do not compete with the
+//! nodes for CPU time.
 
 use std::process::{Command, Stdio};
 
-/// The calling thread runs before everything that is not real-time, and before the daemons that are. Where that is refused the
-/// figures are those of a busy machine, as they were without it.
+/// Raises the calling thread's priority above that of the daemons. If this is not permitted, measurements are merely
+/// noisier.
 pub fn goes_first() {
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let mut chrt = Command::new("chrt");

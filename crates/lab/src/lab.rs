@@ -1,5 +1,4 @@
-//! The room: a directory, a switch, and whatever machines are put into it. Any number of labs side by side.
-//! Not here: what is done with them.
+//! A lab: a temporary directory, a switch, and the machines connected to it. Several labs can run in parallel.
 
 use crate::client::Client;
 use crate::direct::DirectCable;
@@ -14,13 +13,13 @@ use anyhow::{Result, bail};
 use std::path::Path;
 use std::sync::Arc;
 
-/// An empty lab. Machines made in it keep it alive; with the last of them everything is gone.
+/// A handle to a lab. The lab is removed when its last handle and machine are dropped.
 #[derive(Debug, Clone)]
 pub struct Lab {
     room: Arc<Room>,
 }
 
-/// What all machines of a lab share.
+/// The state shared by all machines of a lab.
 #[derive(Debug)]
 pub(crate) struct Room {
     // Dropped in this order: the directory last, when nothing writes into it any more.
@@ -30,11 +29,13 @@ pub(crate) struct Room {
 }
 
 impl Lab {
+    /// Creates an empty lab.
+    ///
     /// # Errors
     /// Not root, or a program is missing; the message says which.
     pub fn new(stop: &Stop) -> Result<Lab> {
         if !rustix::process::geteuid().is_root() {
-            bail!("namespaces, network cards and mounts of one's own need root: run this with sudo");
+            bail!("creating namespaces, interfaces and mounts requires root; run this with sudo");
         }
         for program in ["unshare", "nsenter", "ip", "bash", "mount", "pivot_root", "timeout"] {
             if !found(program).is_absolute() {
@@ -47,7 +48,7 @@ impl Lab {
         Ok(Lab { room: Arc::new(Room { switch, stop: stop.clone(), scratch }) })
     }
 
-    /// Directory of the lab; `logs` in it holds what every program said.
+    /// Returns the lab's directory. Its `logs` subdirectory has the output of every program.
     pub fn directory(&self) -> &Path {
         self.room.scratch.path()
     }
@@ -57,7 +58,7 @@ impl Lab {
         &self.room.stop
     }
 
-    /// Process id that `nsenter --net --target` takes to reach the switch.
+    /// Returns the switch's PID, for `nsenter --net --target`.
     pub fn switch_pid(&self) -> u32 {
         self.room.switch.pid()
     }
@@ -65,12 +66,12 @@ impl Lab {
     /// Runs a program in the switch's own network: nft, tc, ip.
     ///
     /// # Errors
-    /// It does not start or end. Its exit status is no error.
+    /// The program cannot be started, or times out. A non-zero exit status is not an error.
     pub fn on_switch(&self, words: &[&str]) -> Result<Finished> {
         self.room.switch.run(words)
     }
 
-    /// A machine with a new, empty disk, without power yet.
+    /// Creates a powered-off machine with a new disk.
     ///
     /// # Errors
     /// Its disk cannot be made, or the name is taken.
@@ -86,15 +87,15 @@ impl Lab {
         Client::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
     }
 
-    /// An Ethernet cable from machine to machine, with nobody's card in it yet; one in a lab.
+    /// Creates an unconnected direct Ethernet cable. A lab can have only one.
     ///
     /// # Errors
-    /// The lab does not obey.
+    /// The cable's bridge cannot be created.
     pub fn direct_cable(&self) -> Result<Arc<DirectCable>> {
         DirectCable::new(Arc::clone(&self.room))
     }
 
-    /// A host at `address` (with prefix length) that nobody invited.
+    /// Adds a host that is not a cluster member, at `address` (with prefix length).
     ///
     /// # Errors
     /// The namespaces cannot be made.

@@ -1,5 +1,5 @@
-//! The laboratory: real processes on real kernels, as several machines inside one, and `systole demo` on top of it.
-//! Not here: any knowledge of how Systole decides; the lab sees only what a person with a screwdriver and a browser sees.
+//! Runs several machines in Linux namespaces on one host, for tests, benchmarks and `systole demo`. The lab treats
+//! Systole as a black box: it controls power and cables, and observes addresses and HTTP responses.
 #![forbid(unsafe_code)]
 
 mod client;

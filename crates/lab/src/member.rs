@@ -1,28 +1,30 @@
 //! A machine with a Systole daemon on it.
-//! Not here: what the daemon says of the cluster (status.rs).
 
 use crate::{Finished, Logs, Node, Process, last_lines};
 use anyhow::{Context, Result, ensure};
 
 const LOG: &str = "systoled";
 
+/// A machine and its daemon.
 #[derive(Debug)]
 pub struct Member {
-    /// The newest one, also after its end. Dropped before the machine.
+    /// The most recently started daemon, which may have exited. Dropped before the machine.
     pub daemon: Option<Process>,
     pub node: Node,
 }
 
 impl Member {
+    /// Wraps a machine that has no daemon yet.
     pub fn new(node: Node) -> Member {
         Member { daemon: None, node }
     }
 
+    /// Returns the host name.
     pub fn name(&self) -> &str {
         self.node.name()
     }
 
-    /// Starts a daemon by this command line.
+    /// Starts a daemon with this command line.
     ///
     /// # Errors
     /// The machine is off, or the program does not start.
@@ -37,11 +39,11 @@ impl Member {
     /// None was started, or it has ended.
     pub fn alive(&self) -> Result<&Process> {
         let daemon = self.daemon.as_ref().with_context(|| format!("no daemon was started on {}", self.name()))?;
-        ensure!(daemon.running(), "the daemon on {} has ended by itself", self.name());
+        ensure!(daemon.running(), "the daemon on {} exited unexpectedly", self.name());
         Ok(daemon)
     }
 
-    /// Runs `systole` with these words.
+    /// Runs `systole` with these arguments.
     ///
     /// # Errors
     /// As [`Node::run`].
@@ -49,7 +51,7 @@ impl Member {
         self.node.run(&[&["systole"], words].concat())
     }
 
-    /// The output of all its daemons so far.
+    /// Returns the output of all daemons that have run on this machine.
     pub fn said(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.node.log(LOG)).unwrap_or_default()).into_owned()
     }

@@ -1,5 +1,4 @@
 //! MinIO, an S3 server that checks signatures, for tests of an object store as the witness.
-//! Not here: installing it (packaging/conda-programs.sh).
 
 use crate::{Stop, skip};
 use anyhow::{Context, Result};
@@ -11,7 +10,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct Minio {
     server: Child,
-    /// The option of nsenter for its network.
+    /// The nsenter option that selects the server's network namespace.
     network: String,
 }
 
@@ -29,7 +28,7 @@ impl Minio {
     /// The access key and the secret key.
     pub const KEYS: &str = "access-key:hunter2/secret+";
 
-    /// Starts it in the network of that process or thread, and makes the bucket `shop`.
+    /// Starts MinIO in the network namespace of a process or thread, and creates the bucket `shop`.
     ///
     /// # Errors
     /// It does not start.

@@ -1,6 +1,5 @@
-//! A set of namespaces that lives exactly as long as this process wants it: kept by one process of its own and by nothing
-//! else, no name in /run/netns, no mount outside.
-//! Not here: what a node or a switch puts into it.
+//! A set of Linux namespaces that cannot outlive this process. Only one child process keeps them alive; there is no
+//! entry in /run/netns and no mount on the host.
 
 use crate::process::{Finished, Process, end, exited, finish, pidfd};
 use crate::stop::Stop;
@@ -15,19 +14,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Where programs are looked for inside; the last holds the program under test.
+/// The search path inside the namespaces. The last directory contains the program under test.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/systole/bin";
 
-/// Every script is read after this: its first process says who it is, sets up, and then waits for the end of its
-/// standard input. The lab holds the other end of that pipe, so the kernel ends the namespaces with the lab, however
-/// the lab ends. Written for bash, which as process 1 also collects orphans.
+/// The prologue and epilogue wrap every setup script. The script prints its PID when ready, then waits for the end of
+/// its standard input. The lab holds that pipe, so the namespaces end however the lab exits. bash, as PID 1, also reaps
+/// orphans.
 const PROLOGUE: &str = "set -eu; read -r pid _ </proc/self/stat\n";
 const EPILOGUE: &str = "\necho \"ready $pid\"; exec >&2; while read -r _; do :; done\n";
 
 /// Running namespaces.
 #[derive(Debug)]
 pub struct Namespace {
-    // unshare; its child is the first process inside. Closing its standard input ends both.
+    // The `unshare` process, whose child is the first process inside. Closing its standard input ends both.
     outer: Child,
     first: OwnedFd,
     pid: u32,
@@ -35,16 +34,16 @@ pub struct Namespace {
     stop: Stop,
 }
 
-/// The kinds, as unshare and nsenter both spell them.
+/// The unshare and nsenter options for a network namespace only.
 pub const NETWORK: &[&str] = &["--net"];
+/// The unshare and nsenter options for a complete machine.
 pub const MACHINE: &[&str] = &["--mount", "--uts", "--ipc", "--net", "--pid"];
 
 impl Namespace {
-    /// Makes new namespaces of `kinds` and runs `script` in them with `arguments` as `$1`...
-    /// What the script says goes to `log`.
+    /// Creates namespaces of `kinds`, and runs `script` in them with `arguments`. Its error output goes to `log`.
     ///
     /// # Errors
-    /// No rights (root is needed), or the script failed: its last words are in the error.
+    /// The caller is not root, or the script fails. The error includes the script's output.
     pub fn start(
         stop: &Stop,
         kinds: &'static [&'static str],
@@ -57,7 +56,7 @@ impl Namespace {
         command.args(kinds).args(["--fork", "--kill-child", "--", "bash", "-c"]);
         command.arg(format!("{PROLOGUE}{script}{EPILOGUE}")).arg("lab").args(arguments);
         command.env_clear().env("PATH", PATH).env("LC_ALL", "C");
-        // A process group of its own: Ctrl-C is for the lab, which then cleans up in order.
+        // Use a separate process group, so that Ctrl-C reaches only the lab, which cleans up in order.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(file).process_group(0);
         let mut outer = command.spawn().context("cannot start unshare (Debian package util-linux)")?;
         let ready = first_line(stop, &mut outer).inspect_err(|_| end(&mut outer))?;
@@ -65,7 +64,7 @@ impl Namespace {
         let Some(pid) = pid else {
             end(&mut outer);
             let words = std::fs::read_to_string(log).unwrap_or_default();
-            bail!("new namespaces could not be set up (root rights are needed): {}", words.trim());
+            bail!("cannot set up namespaces (root is required): {}", words.trim());
         };
         let first = pidfd(pid)?;
         Ok(Namespace { outer, first, pid, enter: kinds, stop: stop.clone() })
@@ -83,22 +82,22 @@ impl Namespace {
         command
     }
 
-    /// Runs a program inside to its end, at most `limit`; it is killed then.
+    /// Runs a program in the namespaces and waits for it. The program is killed after `limit`.
     ///
     /// # Errors
-    /// It cannot be started or does not end in time. Its own exit status is no error.
+    /// The program cannot be started, or times out. A non-zero exit status is not an error.
     pub fn run(&self, words: &[&str], limit: Duration) -> Result<Finished> {
-        // Inside too: what nsenter forked would outlive nsenter.
+        // Apply the timeout inside too, because nsenter's child would outlive nsenter.
         let seconds = format!("{}", limit.as_secs().max(1));
         let all: Vec<&str> = ["timeout", "-k1", &seconds].iter().chain(words).copied().collect();
         let done = finish(&self.stop, self.command(&all), limit + Duration::from_secs(5))?;
         if done.code() == Some(124) {
-            bail!("{} did not end within {limit:?}: {}", words.join(" "), done.err.trim());
+            bail!("{} timed out after {limit:?}: {}", words.join(" "), done.err.trim());
         }
         Ok(done)
     }
 
-    /// Starts a program inside that runs on; its output is appended to `log`.
+    /// Starts a background program in the namespaces. Its output is appended to `log`.
     ///
     /// # Errors
     /// It cannot be started.
@@ -111,7 +110,7 @@ impl Namespace {
         PathBuf::from(format!("/proc/{}/ns/{kind}", self.pid))
     }
 
-    /// Runs `work` on a thread that stands in the network namespace: sockets made there belong to it for good.
+    /// Runs `work` on a thread in the network namespace. Sockets created there stay in that namespace.
     ///
     /// # Errors
     /// The namespace cannot be entered, or `work` fails.
@@ -122,14 +121,14 @@ impl Namespace {
                 enter_network(&network)?;
                 work()
             });
-            thread.join().unwrap_or_else(|_| bail!("a thread in a network namespace broke down"))
+            thread.join().unwrap_or_else(|_| bail!("a thread in a network namespace panicked"))
         })
     }
 
-    /// The end, as a power cut is: the kernel kills everything inside at once. Returns when all are dead.
+    /// Kills all processes inside at once, like a power failure, and waits for them to exit.
     pub fn kill(&mut self) {
         let _ = pidfd_send_signal(&self.first, Signal::KILL);
-        // The kernel needs no more than milliseconds; whatever happens, this must not wait for ever.
+        // This takes milliseconds; the timeout only prevents a hang.
         let never = Stop::new();
         if let Ok(never) = never {
             let _ = exited(&never, &self.outer, Duration::from_secs(10));
@@ -144,20 +143,20 @@ impl Drop for Namespace {
     }
 }
 
-/// Where a program is. One that is started by its name alone, with a PATH of its own, costs a fork, which copies the page tables
-/// of a whole test program each time; one that is started by its path does not.
+/// Resolves a program to its full path. Spawning by name with a custom PATH needs a `fork`, which copies the page
+/// tables of the whole test program; spawning by path does not.
 pub(crate) fn found(program: &str) -> PathBuf {
     let places = PATH.split(':').map(|directory| Path::new(directory).join(program));
     places.into_iter().find(|path| path.exists()).unwrap_or_else(|| program.into())
 }
 
-/// Moves the calling thread, and only it.
+/// Moves only the calling thread into a network namespace.
 pub fn enter_network(network: &File) -> Result<()> {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
         .context("cannot enter a network namespace")
 }
 
-/// What the first process says when it is ready; empty if it ended without a word.
+/// Reads the ready line of the first process. Empty if it exited without printing one.
 fn first_line(stop: &Stop, outer: &mut Child) -> Result<String> {
     let mut pipe = outer.stdout.take().context("no pipe from the new namespace")?;
     let mut line = String::new();

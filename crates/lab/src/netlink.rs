@@ -1,5 +1,4 @@
-//! The few bytes of rtnetlink that tell of addresses coming and going.
-//! Not here: who holds what for how long; that is holders.rs.
+//! A minimal rtnetlink reader for IPv4 address events.
 
 use anyhow::{Context, Result};
 use rustix::fd::OwnedFd;
@@ -15,16 +14,16 @@ const NEW_ADDRESS: u16 = 20;
 const DELETED_ADDRESS: u16 = 21;
 const ATTRIBUTE_LOCAL: u16 = 2;
 
-/// One change on one machine.
+/// The addition or removal of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Change {
     pub address: Ipv4Addr,
     pub present: bool,
-    /// When it was read: never before it happened.
+    /// The time at which the event was read, which may be later than the change.
     pub read: Instant,
 }
 
-/// A socket that hears every IPv4 address coming and going in the calling thread's network namespace.
+/// Subscribes to IPv4 address events in the calling thread's network namespace.
 ///
 /// # Errors
 /// The kernel refuses the socket.
@@ -37,10 +36,10 @@ pub fn address_events() -> Result<OwnedFd> {
     Ok(socket)
 }
 
-/// Everything that waits in the socket.
+/// Reads all pending events.
 ///
 /// # Errors
-/// Events were lost, so nothing can be said about who held what.
+/// Events were lost, so the address history is incomplete.
 pub fn read_changes(socket: &OwnedFd) -> Result<Vec<Change>> {
     let mut all = Vec::new();
     let mut buffer = vec![0u8; 1 << 16];
@@ -54,7 +53,7 @@ pub fn read_changes(socket: &OwnedFd) -> Result<Vec<Change>> {
     }
 }
 
-/// The changes in one datagram; what is no address message, or is cut short, is passed over.
+/// Parses one datagram, skipping other message types and truncated messages.
 fn parse(mut bytes: &[u8], read: Instant) -> Vec<Change> {
     let mut changes = Vec::new();
     while let (Some(length), Some(kind)) = (u32_at(bytes, 0), u16_at(bytes, 4)) {

@@ -1,5 +1,4 @@
-//! One machine of the pair: namespaces, a disk that survives a power cut, a card on the switch, a serial port.
-//! Not here: the switch and the cable themselves.
+//! A lab machine: namespaces, a disk that survives a power failure, a network interface and a serial port.
 
 use crate::client::{LIMIT, card_up};
 use crate::direct::DirectEnd;
@@ -21,7 +20,7 @@ mod seen;
 
 pub use seen::Seen;
 
-/// What a machine is made of.
+/// The specification of a machine.
 #[derive(Debug, Clone)]
 pub struct Machine {
     /// Host name, `uname -n`.
@@ -30,7 +29,7 @@ pub struct Machine {
     pub address: String,
     /// The program under test; inside it is `systole` and `systoled` on the PATH.
     pub program: Option<PathBuf>,
-    /// What is plugged in as /dev/ttyS0.
+    /// The cable end that appears as /dev/ttyS0.
     pub serial: Option<SerialEnd>,
 }
 
@@ -57,10 +56,12 @@ impl Node {
     pub(crate) fn new(room: Arc<Room>, machine: Machine) -> Result<Node> {
         let (card, watch) = (Card::new("eth0"), Vec::new());
         let node = Node { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
-        disk::format(&node.base(), node.name()).with_context(|| format!("no disk for {}", node.name()))?;
+        disk::format(&node.base(), node.name())
+            .with_context(|| format!("cannot create the disk of {}", node.name()))?;
         Ok(node)
     }
 
+    /// Returns the host name.
     pub fn name(&self) -> &str {
         &self.machine.name
     }
@@ -69,19 +70,19 @@ impl Node {
         self.room.scratch.path().join(&self.machine.name)
     }
 
-    /// A file of the machine's disk as seen from outside; `path` begins with /etc or /var.
+    /// Returns the host path of a file on the machine's disk. `path` must start with /etc or /var.
     pub fn disk(&self, path: &str) -> PathBuf {
         self.base().join("disk").join(path.trim_start_matches('/'))
     }
 
-    /// Writes a file of its disk, and the directories above it. A relative path lies below /etc/ha.d.
+    /// Writes a file on the machine's disk, creating parent directories. A relative path starts at /etc/ha.d.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self, path: &str, text: &str, mode: u32) -> Result<()> {
         let place = self.disk(&Path::new("/etc/ha.d").join(path).to_string_lossy());
         place.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        std::fs::write(&place, text).with_context(|| format!("{path} cannot be written"))?;
+        std::fs::write(&place, text).with_context(|| format!("cannot write {path}"))?;
         Ok(std::fs::set_permissions(&place, PermissionsExt::from_mode(mode))?)
     }
 
@@ -89,7 +90,7 @@ impl Node {
         self.room.scratch.path().join("logs").join(format!("{}-{name}.log", self.name()))
     }
 
-    /// Has `holders` watch it for an address that it does not hold yet, at once and after each boot.
+    /// Registers the machine with an address monitor, now and after each boot. It must not have the address yet.
     ///
     /// # Errors
     /// Its network cannot be entered.
@@ -98,10 +99,10 @@ impl Node {
         self.running.as_ref().map_or(Ok(()), |running| holders.watch(self.name(), &running.namespace))
     }
 
-    /// Puts a cable from machine to machine into a second card, now and after each boot.
+    /// Connects a direct cable to a second interface, now and after each boot.
     ///
     /// # Errors
-    /// The lab does not obey.
+    /// The interface cannot be created.
     pub fn wire(&mut self, end: DirectEnd) -> Result<()> {
         if let Some(running) = &self.running {
             end.plug_in(&running.namespace)?;
@@ -110,16 +111,16 @@ impl Node {
         Ok(())
     }
 
-    /// Everything outside is reached by that neighbour, now and after each boot.
+    /// Sets the default gateway, now and after each boot.
     ///
     /// # Errors
-    /// The machine does not obey.
+    /// The route cannot be added.
     pub fn routed_by(&mut self, router: &str) -> Result<()> {
         self.router = Some(router.to_owned());
         self.running.as_ref().map_or(Ok(()), |running| route(&running.namespace, router))
     }
 
-    /// Switches it on: fresh namespaces, the same disk, the card up with its address. No service runs yet.
+    /// Boots the machine with new namespaces and its existing disk, and configures its network. Starts no services.
     ///
     /// # Errors
     /// It runs already, or the namespaces cannot be made.
@@ -155,14 +156,14 @@ impl Node {
         Ok(())
     }
 
-    /// Pulls the mains plug: cards and lines silent, then every process dead at once. Gives the moment of silence.
+    /// Simulates a power failure: cuts all links, then kills every process. Returns the time of the cut.
     ///
     /// # Errors
-    /// It is off already, or the switch does not obey.
+    /// The machine is already off, or its ports cannot be reconfigured.
     pub fn power_cut(&mut self) -> Result<Instant> {
         let mut running = self.running.take().with_context(|| format!("{} is off already", self.machine.name))?;
-        // First its words on cables between the two, then its port, then the signals of those cables, then the processes: nobody
-        // outside may hear the machine notice its own death, or get an answer from it after the first sign of it.
+        // The order matters: traffic on direct cables, then the switch port, then the cables' carrier signals, then the
+        // processes. The peer must not see the machine react to the failure, or get a reply after the first sign of it.
         let at = Instant::now();
         if let Some(serial) = &self.machine.serial {
             serial.set_power(false);
@@ -182,7 +183,7 @@ impl Node {
         Ok(at)
     }
 
-    /// Is it switched on?
+    /// Returns whether the machine has power.
     pub fn is_on(&self) -> bool {
         self.running.is_some()
     }
@@ -191,7 +192,7 @@ impl Node {
         self.running.as_ref().with_context(|| format!("{} is switched off", self.name()))
     }
 
-    /// Pulls the RJ45: the card loses its carrier. Gives the moment before.
+    /// Unplugs the network cable, so that eth0 loses carrier. Returns the time just before.
     ///
     /// # Errors
     /// The machine is off.
@@ -202,7 +203,7 @@ impl Node {
         Ok(at)
     }
 
-    /// Puts the RJ45 back. Gives the moment before.
+    /// Reconnects the network cable. Returns the time just before.
     ///
     /// # Errors
     /// The machine is off.
@@ -213,7 +214,7 @@ impl Node {
         Ok(at)
     }
 
-    /// The switch swallows every frame from and to it, or again none; the carrier stays either way.
+    /// Starts or stops dropping all of the machine's traffic at the switch. The carrier stays up.
     ///
     /// # Errors
     /// The machine is off.
@@ -228,7 +229,7 @@ impl Node {
         Ok(at)
     }
 
-    /// The switch loses what this machine says, and passes on what others do; or both again.
+    /// Starts or stops dropping only the frames that this machine sends.
     ///
     /// # Errors
     /// The machine is off.
@@ -237,20 +238,20 @@ impl Node {
         if mute { self.room.switch.mute(port) } else { self.room.switch.unmute(port) }
     }
 
-    /// Name of its port on the switch, while it is on.
+    /// Returns the name of the machine's switch port, while it has power.
     pub fn port(&self) -> Option<&str> {
         self.running.as_ref().map(|running| running.port.name())
     }
 
-    /// Runs a program on it to its end, within a minute.
+    /// Runs a program on the machine, with a timeout of one minute.
     ///
     /// # Errors
-    /// The machine is off, or the program does not start or end. Its exit status is no error.
+    /// The machine is off, or the program cannot be started or times out. A non-zero exit status is not an error.
     pub fn run(&self, words: &[&str]) -> Result<Finished> {
         self.running()?.namespace.run(words, Duration::from_secs(60))
     }
 
-    /// The same for a line of shell.
+    /// Runs a bash command line on the machine.
     ///
     /// # Errors
     /// As [`Node::run`].
@@ -258,7 +259,7 @@ impl Node {
         self.run(&["bash", "-c", line])
     }
 
-    /// Starts a program that runs on; its words go to `logs/NODE-name.log`.
+    /// Starts a background program. Its output goes to `logs/NODE-name.log`.
     ///
     /// # Errors
     /// The machine is off, or the program does not start.
@@ -266,7 +267,7 @@ impl Node {
         self.running()?.namespace.spawn(words, &self.log(name))
     }
 
-    /// Listens on its own port 694 beside whatever runs there, until it is switched off.
+    /// Captures datagrams on the machine's UDP port 694, alongside the daemon, until the machine is powered off.
     ///
     /// # Errors
     /// The machine is off.
@@ -274,7 +275,7 @@ impl Node {
         Ear::open(&self.running()?.namespace)
     }
 
-    /// Every process on it, the first one included.
+    /// Lists the machine's processes, including its init process.
     ///
     /// # Errors
     /// The machine is off.
@@ -282,7 +283,7 @@ impl Node {
         seen::inside(&self.running()?.namespace)
     }
 
-    /// The host's ids of its living processes that are `wanted`, in rising order.
+    /// Returns the sorted host PIDs of the running processes that match `wanted`.
     ///
     /// # Errors
     /// The machine is off.
@@ -292,7 +293,7 @@ impl Node {
         Ok(pids)
     }
 
-    /// Process id of its first process, for `nsenter --target`.
+    /// Returns the host PID of the machine's init process, for `nsenter --target`.
     ///
     /// # Errors
     /// The machine is off.
@@ -304,7 +305,7 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         if self.is_on() {
-            // What fails here ends with the switch a moment later.
+            // Ignore errors: anything left over is removed with the switch.
             let _ = self.power_cut();
         }
     }

@@ -1,5 +1,4 @@
 //! A null-modem cable: two pseudo terminals and a thread that carries bytes between them.
-//! Not here: what is said over it, the ports (plug.rs).
 
 mod plug;
 
@@ -18,14 +17,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The cable. Ends when dropped.
+/// An emulated serial cable. Its relay thread stops on drop.
 #[derive(Debug)]
 pub struct NullModem {
     ends: [SerialEnd; 2],
     state: Arc<State>,
     wake: OwnedFd,
     thread: Option<JoinHandle<()>>,
-    /// What is written here the machine at that end reads.
+    /// The pty masters. Bytes written to one are read by the machine at that end.
     inlets: [OwnedFd; 2],
 }
 
@@ -37,14 +36,16 @@ struct State {
     noise: AtomicU32,
     taken: AtomicU64,
     carried: AtomicU64,
-    /// What each way has carried, for a decoder; nothing while nobody wants it.
+    /// The captured bytes of each direction; `None` unless capturing is enabled.
     tap: Mutex<Option<[Vec<u8>; 2]>>,
     ending: AtomicBool,
 }
 
 impl NullModem {
+    /// Creates a connected cable.
+    ///
     /// # Errors
-    /// No pseudo terminal or no thread to be had.
+    /// A pseudo terminal or the thread cannot be created.
     pub fn new() -> Result<NullModem> {
         let (first_master, first) = Port::new()?;
         let (second_master, second) = Port::new()?;
@@ -72,23 +73,24 @@ impl NullModem {
         Ok(NullModem { ends, state, wake, thread: Some(thread), inlets })
     }
 
-    /// The two plugs.
+    /// Returns the two ends of the cable.
     pub fn ends(&self) -> &[SerialEnd; 2] {
         &self.ends
     }
 
-    /// Out: bytes sent from now on are lost, and both machines miss each other's signal.
+    /// Unplugs the cable: further bytes are lost, and both machines lose carrier.
     pub fn cut(&self) {
         if !self.state.cut.swap(true, Ordering::SeqCst) {
             self.ends.iter().for_each(SerialEnd::drop_signal);
         }
     }
 
+    /// Reconnects the cable.
     pub fn restore(&self) {
         self.state.cut.store(false, Ordering::SeqCst);
     }
 
-    /// Nothing is taken from the senders any more (flow control that says "wait"), nothing is lost; or on again.
+    /// Pauses or resumes transmission, like flow control. No bytes are lost.
     pub fn stall(&self, stalled: bool) {
         self.state.stalled.store(stalled, Ordering::SeqCst);
         self.nudge();
@@ -109,13 +111,13 @@ impl NullModem {
         self.state.taken.load(Ordering::SeqCst)
     }
 
-    /// Somebody clips onto the cable: the machine at that end reads these bytes, between those of the other side.
-    /// Gives how many went in; the rest found no room, because the machine does not read.
+    /// Injects bytes for the machine at `end`, interleaved with the peer's. Returns how many fitted into its receive
+    /// buffer.
     ///
     /// # Errors
     /// The line is gone.
     pub fn inject(&self, end: usize, bytes: &[u8]) -> Result<usize> {
-        let inlet = self.inlets.get(end).context("a cable has the ends 0 and 1")?;
+        let inlet = self.inlets.get(end).context("the cable end must be 0 or 1")?;
         let mut done = 0;
         while let Some(rest) = bytes.get(done..).filter(|rest| !rest.is_empty()) {
             match write(inlet, rest) {
@@ -128,18 +130,18 @@ impl NullModem {
         Ok(done)
     }
 
-    /// From now on everything that reaches the other side is kept, to be had with [`NullModem::tapped`].
+    /// Starts capturing delivered bytes, for [`NullModem::tapped`].
     pub fn tap(&self) {
         *self.state.tap.lock().unwrap_or_else(PoisonError::into_inner) = Some([Vec::new(), Vec::new()]);
     }
 
-    /// What the first end has said to the second since [`NullModem::tap`], and the other way round.
+    /// Returns the bytes that each end has sent since [`NullModem::tap`].
     pub fn tapped(&self) -> [Vec<u8>; 2] {
         self.state.tap.lock().unwrap_or_else(PoisonError::into_inner).clone().unwrap_or_default()
     }
 
     fn nudge(&self) {
-        // A full pipe wakes just as well.
+        // If the pipe is full, a wakeup is already pending.
         let _ = write(&self.wake, b"!");
     }
 }
@@ -184,7 +186,7 @@ impl Relay {
         }
     }
 
-    /// Which senders have something.
+    /// Waits for input, and returns which senders have data.
     fn wait(&self) -> [bool; 2] {
         let events = if self.state.stalled.load(Ordering::SeqCst) { PollFlags::empty() } else { PollFlags::IN };
         let [first, second] = &self.ways;
@@ -200,7 +202,7 @@ impl Relay {
     }
 
     fn carry(&mut self, index: usize, buffer: &mut [u8]) {
-        // Asked again: the wait may have begun before the line was stalled.
+        // Check again: the wait may have started before the link was stalled.
         if self.state.stalled.load(Ordering::SeqCst) {
             return;
         }
@@ -231,7 +233,7 @@ impl Relay {
         self.state.taken.fetch_add(count as u64, Ordering::SeqCst);
     }
 
-    /// Gives how many bytes the other side took.
+    /// Writes to the receiver, and returns how many bytes it accepted.
     fn pass_on(&self, way: &Way, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() {

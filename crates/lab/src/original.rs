@@ -1,6 +1,5 @@
-//! The Heartbeat that Debian packages, as the service of a lab machine: installed, started, stopped, asked and read the
-//! way its own package and manual have it. It is the judge, so nothing of it is replaced or patched.
-//! Not here: what it is expected to do.
+//! Runs Debian's Heartbeat package on a lab machine, through its own init script and tools. It is the reference for
+//! interoperability tests, so its daemon is unmodified.
 
 use crate::node::Node;
 use crate::process::Finished;
@@ -18,7 +17,7 @@ const LOG: &str = "/var/log/ha-log";
 const PACKAGES: &[&str] = &["heartbeat", "resource-agents", "cluster-glue"];
 const OWNED: &[&str] = &["/etc/ha.d", "/etc/heartbeat", "/etc/init.d/heartbeat", "/var/lib/heartbeat"];
 
-/// What it prints about itself at every start, beside any peer: the machine's limits, and its own first steps.
+/// Warnings that Heartbeat logs regardless of its peer, about resource limits and its first start.
 const ABOUT_ITSELF: &[&str] = &[
     "Core dumps could be lost if multiple dumps occur",
     "Consider setting non-default value in /proc/sys/kernel/core_pattern",
@@ -26,8 +25,8 @@ const ABOUT_ITSELF: &[&str] = &[
     "Logging daemon is disabled --enabling logging daemon is recommended",
     "No Previous generation - starting at",
     "Cannot lock ourselves into memory",
-    // Of a machine with much else to do, not of a peer; whichever of its sources was served late or took long
-    // (Gmain_timeout_dispatch, G_CH_dispatch_int, G_SIG_dispatch...).
+    // Caused by load on the host: any event source may be dispatched late or slowly (Gmain_timeout_dispatch,
+    // G_CH_dispatch_int, G_SIG_dispatch...).
     ": Dispatch function for",
     // For `auto_failback legacy`.
     "Deprecated 'legacy' auto_failback option selected",
@@ -51,8 +50,8 @@ impl<'a> Original<'a> {
         }
     }
 
-    /// Puts what its package owns below /etc and /var on the machine's disk, with modes and owners, files that an
-    /// administrator of the host wrote excepted.
+    /// Copies Heartbeat's packaged files under /etc and /var to the machine's disk. The host's own configuration is not
+    /// copied.
     ///
     /// # Errors
     /// dpkg-query or tar fails.
@@ -67,24 +66,24 @@ impl<'a> Original<'a> {
         Ok(Original { node })
     }
 
-    /// The one that was installed on the machine before.
+    /// Returns a handle to a Heartbeat that is already installed on the machine.
     pub fn on(node: &'a Node) -> Original<'a> {
         Original { node }
     }
 
-    /// Starts it by its init script, which returns when the daemon is in the background.
+    /// Starts Heartbeat with its init script, which returns once the daemon is in the background.
     ///
     /// # Errors
     /// The machine is off, or the script says that it failed.
     pub fn start(self) -> Result<()> {
         self.node.run(&[INIT, "start"])?.ok("starting Heartbeat")?;
         if self.pids()?.is_empty() {
-            bail!("Heartbeat ended at once: {}", self.log());
+            bail!("Heartbeat exited immediately: {}", self.log());
         }
         Ok(())
     }
 
-    /// Stops it by its init script, which returns when all is released and the daemon has ended.
+    /// Stops Heartbeat with its init script, which returns once all resources are released and the daemon has exited.
     ///
     /// # Errors
     /// The machine is off, or the script says that it failed, or does not end within a minute.
@@ -103,12 +102,12 @@ impl<'a> Original<'a> {
     /// `cl_status WORDS`.
     ///
     /// # Errors
-    /// The machine is off, or it does not end. Its exit status is no error.
+    /// The machine is off, or the command times out. A non-zero exit status is not an error.
     pub fn cl_status(self, words: &[&str]) -> Result<Finished> {
         self.node.run(&[&["/usr/bin/cl_status"], words].concat())
     }
 
-    /// `hb_standby WORD`. Returns before anything has happened, as it always did.
+    /// Runs `hb_standby`, which returns without waiting for the switchover.
     ///
     /// # Errors
     /// The machine is off, or the daemon did not take the message.
@@ -116,7 +115,7 @@ impl<'a> Original<'a> {
         self.node.run(&["/usr/share/heartbeat/hb_standby", which])?.ok("hb_standby").map(drop)
     }
 
-    /// `hb_takeover WORD`. Returns before anything has happened, as it always did.
+    /// Runs `hb_takeover`, which returns without waiting for the switchover.
     ///
     /// # Errors
     /// The machine is off, or the daemon did not take the message.
@@ -124,12 +123,12 @@ impl<'a> Original<'a> {
         self.node.run(&["/usr/share/heartbeat/hb_takeover", which])?.ok("hb_takeover").map(drop)
     }
 
-    /// Its log so far; `logfile /var/log/ha-log` must stand in ha.cf.
+    /// Returns Heartbeat's log. ha.cf must contain `logfile /var/log/ha-log`.
     pub fn log(self) -> String {
         std::fs::read_to_string(self.node.disk(LOG)).unwrap_or_default()
     }
 
-    /// Those of its lines that are above the level `info`, without what it writes about itself at every start.
+    /// Returns the log lines above level `info`, except the routine startup warnings.
     pub fn complaints<'l>(lines: impl Iterator<Item = &'l str>) -> Vec<String> {
         let level =
             |line: &&str| ["WARN", "ERROR", "CRIT", "CRITICAL"].iter().any(|l| line.contains(&format!("{l}: ")));
@@ -138,7 +137,7 @@ impl<'a> Original<'a> {
     }
 }
 
-/// Puts what the Debian `packages` own below the directories `owned` on the machine's disk.
+/// Copies the files of the Debian `packages` that are under the directories `owned` to the machine's disk.
 pub fn unpack(node: &Node, packages: &[&str], owned: &[&str]) -> Result<()> {
     let listed = Command::new("dpkg-query").arg("--listfiles").args(packages).output()?;
     let text = String::from_utf8(listed.stdout)?;
@@ -151,7 +150,7 @@ pub fn unpack(node: &Node, packages: &[&str], owned: &[&str]) -> Result<()> {
     copy(&wanted, &node.disk("/"))
 }
 
-/// Copies the listed paths below the host's root, directories without what else is in them, below `disk`.
+/// Copies the listed host paths into `disk`. Directories are copied without their contents.
 fn copy(paths: &[&str], disk: &Path) -> Result<()> {
     let list = disk.join("var/installed");
     std::fs::write(&list, paths.join("\n"))?;

@@ -1,5 +1,5 @@
-//! The pair of the demo, the benches and the daemon tests: two machines, a switch, a null-modem and a client with a browser.
-//! Not here: what runs on a machine (member.rs).
+//! The two-node setup of the demo, benchmarks and daemon tests: two machines, a switch, a serial link and an HTTP
+//! client.
 
 use crate::{Client, Holders, Lab, Machine, Member, Node, NullModem, Prober, SerialEnd, Stop};
 use anyhow::{Context, Result};
@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 236);
 /// The address of the client, which is also the router of both machines.
 pub const CLIENT: &str = "192.168.1.100";
-/// The host names, unless the wiring gives others.
+/// The default host names.
 pub const NAMES: [&str; 2] = ["alpha", "beta"];
 /// The addresses of both machines on eth0.
 pub const CARDS: [&str; 2] = ["192.168.1.1", "192.168.1.2"];
 
-/// What differs between pairs.
+/// The options for building a pair.
 #[derive(Debug, Clone)]
 pub struct Wiring<'a> {
     pub names: [&'a str; 2],
@@ -28,7 +28,8 @@ pub struct Wiring<'a> {
     pub copied: bool,
     /// The null-modem is plugged in.
     pub serial: bool,
-    /// The addresses that `holders` watches beside [`ADDRESS`]. With `None` it watches nothing, and takes no time from a benchmark.
+    /// The addresses to monitor in addition to [`ADDRESS`]. `None` disables monitoring, so that it does not disturb a
+    /// benchmark.
     pub watched: Option<BTreeSet<Ipv4Addr>>,
     /// A wait fails after this time.
     pub patience: Duration,
@@ -49,8 +50,10 @@ pub enum Side {
 }
 
 impl Side {
+    /// Both sides, alpha first.
     pub const BOTH: [Side; 2] = [Side::Alpha, Side::Beta];
 
+    /// Returns the peer's side.
     pub fn other(self) -> Side {
         self.of([Side::Beta, Side::Alpha])
     }
@@ -65,12 +68,12 @@ impl Side {
     }
 }
 
-/// What a failed wait shows of a machine.
+/// Provides a machine's logs for the error message of a timed-out wait.
 pub trait Logs {
     fn logs(&self) -> String;
 }
 
-/// `M` is a machine together with what runs on it.
+/// Two machines with their network and instruments. `M` is a machine together with its software.
 #[derive(Debug)]
 pub struct Pair<M = Member> {
     // Dropped in this order: instruments, machines, the lab.
@@ -85,7 +88,7 @@ pub struct Pair<M = Member> {
 }
 
 impl<M> Pair<M> {
-    /// Switches both machines on and gives each to `equip`. The client asks for no page yet.
+    /// Boots both machines and passes each to `equip`. The client sends no requests yet.
     ///
     /// # Errors
     /// The machines cannot be made, or `equip` fails.
@@ -96,7 +99,9 @@ impl<M> Pair<M> {
         let mut member = |side: Side, serial: &SerialEnd| {
             let name = side.of(wiring.names).to_owned();
             let mut program = wiring.program.map(Path::to_owned);
-            if let Some(program) = program.as_mut().filter(|_| wiring.copied) {
+            if wiring.copied
+                && let Some(program) = &mut program
+            {
                 let copy = lab.directory().join(format!("systole-of-{name}"));
                 std::fs::copy(&program, &copy).with_context(|| format!("cannot copy {}", program.display()))?;
                 *program = copy;
@@ -116,7 +121,7 @@ impl<M> Pair<M> {
         Ok(Pair { prober: Prober::default(), holders, alpha, beta, cable, client, lab, patience: wiring.patience })
     }
 
-    /// The client forgets what it saw, and asks for the page once in each `period`.
+    /// Discards earlier responses, and starts requesting the page once per `period`.
     ///
     /// # Errors
     /// The client's network cannot be entered.
@@ -125,27 +130,32 @@ impl<M> Pair<M> {
         Ok(())
     }
 
+    /// Returns both machines, alpha first.
     pub fn both(&self) -> [&M; 2] {
         [&self.alpha, &self.beta]
     }
 
+    /// Returns both machines mutably.
     pub fn both_mut(&mut self) -> [&mut M; 2] {
         [&mut self.alpha, &mut self.beta]
     }
 
+    /// Returns one machine.
     pub fn at(&self, side: Side) -> &M {
         side.of(self.both())
     }
 
+    /// Returns one machine mutably.
     pub fn at_mut(&mut self, side: Side) -> &mut M {
         side.of(self.both_mut())
     }
 
+    /// Returns the lab's cancellation handle.
     pub fn stop(&self) -> &Stop {
         self.lab.stop()
     }
 
-    /// Leaves the pair alone, for an observation that no event ends.
+    /// Waits for a fixed time, for observations that have no terminating event.
     ///
     /// # Errors
     /// Interrupted.
@@ -156,13 +166,14 @@ impl<M> Pair<M> {
     /// How long both machines have held the address since `from`.
     ///
     /// # Errors
-    /// The watch has failed.
+    /// Address events were lost.
     pub fn two_since(&self, from: Instant) -> Result<Duration> {
         self.holders.two_at_once(from, Instant::now())
     }
 }
 
 impl<M: Logs> Pair<M> {
+    /// Returns the logs of both machines.
     pub fn logs(&self) -> String {
         self.both().map(M::logs).concat()
     }
@@ -170,17 +181,17 @@ impl<M: Logs> Pair<M> {
     /// Waits until `condition` gives a value.
     ///
     /// # Errors
-    /// Interrupted, `condition` fails, or patience ends; the last of these shows the logs.
+    /// The wait is interrupted, `condition` fails, or the timeout expires. A timeout error includes the logs.
     pub fn until<T>(&self, what: &str, mut condition: impl FnMut(&Self) -> Result<Option<T>>) -> Result<T> {
         let found = self.stop().until(self.patience, || condition(self))?;
         found.with_context(|| format!("waited {:?} for: {what}\n{}", self.patience, self.logs()))
     }
 
-    /// Waits for the first good page of `who` after `from`, and gives its moment.
+    /// Waits for the first successful response from `who` after `from`, and returns its time.
     ///
     /// # Errors
     /// As [`Pair::until`].
     pub fn first_page(&self, who: &str, from: Instant) -> Result<Instant> {
-        self.until(&format!("a page of {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
+        self.until(&format!("a response from {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
     }
 }

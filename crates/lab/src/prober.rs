@@ -1,6 +1,5 @@
-//! The browser that never rests: a new connection every few milliseconds, several in flight, each with a short limit,
-//! so that no retransmission of the kernel's hides or stretches an outage.
-//! Not here: what the answers mean; that is timeline.rs.
+//! Measures outages with continuous HTTP requests. Each uses a new connection and a short timeout, and several may be
+//! in flight, so that TCP retransmissions neither hide nor lengthen an outage.
 
 use crate::instrument;
 use crate::namespace::{Namespace, enter_network};
@@ -20,18 +19,18 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A new request so often, unless somebody wants it otherwise.
+/// The default interval between requests.
 pub const PERIOD: Duration = Duration::from_millis(10);
-/// A request is given up after this. Below the kernel's first retransmission of a SYN (1 s).
+/// The default request timeout. It is shorter than the first SYN retransmission (1 s).
 pub const LIMIT: Duration = Duration::from_millis(250);
 /// A client that waits longer than [`LIMIT`] adds no request while this many are in flight. On a busy machine they would pile up,
 /// overflow the server's listen backlog, and take the processors from the daemons.
 const PATIENT_IN_FLIGHT: usize = 8;
-/// A page larger than this is not ours.
+/// The maximum response size. The lab's pages are much smaller.
 const PAGE_MAX: usize = 16 * 1024;
 const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
 
-/// Asks until dropped. The default one never asks.
+/// Sends requests until dropped. The default value sends none.
 #[derive(Debug, Default)]
 pub struct Prober {
     shared: Arc<Shared>,
@@ -46,7 +45,7 @@ struct Shared {
 }
 
 impl Prober {
-    /// Asks `http://address/` from inside `client`, once in every `period`, and gives a request up after `limit`.
+    /// Requests `http://address/` from `client` once per `period`, with `limit` as the timeout.
     pub(crate) fn start(client: &Namespace, address: IpAddr, period: Duration, limit: Duration) -> Result<Prober> {
         let shared = Arc::new(Shared { timeline: Mutex::default(), ending: AtomicBool::new(false), limit });
         let network = File::open(client.path("net"))?;
@@ -54,7 +53,7 @@ impl Prober {
         let target = SocketAddr::new(address, 80);
         let thread = std::thread::Builder::new().name("prober".into()).spawn(move || {
             if let Err(error) = enter_network(&network) {
-                eprintln!("systole lab: the client cannot ask: {error:#}");
+                eprintln!("systole lab: cannot start the HTTP client: {error:#}");
                 return;
             }
             instrument::goes_first();
@@ -63,11 +62,12 @@ impl Prober {
         Ok(Prober { shared, thread: Some(thread) })
     }
 
+    /// Returns whether the prober was started.
     pub fn is_asking(&self) -> bool {
         self.thread.is_some()
     }
 
-    /// Asks the timeline something.
+    /// Runs a query on the responses recorded so far.
     pub fn look<T>(&self, question: impl FnOnce(&Timeline) -> T) -> T {
         question(&self.shared.timeline())
     }
@@ -82,7 +82,7 @@ impl Drop for Prober {
     }
 }
 
-/// One request on its way.
+/// A request in flight.
 #[derive(Debug)]
 struct Request {
     socket: OwnedFd,
@@ -106,8 +106,8 @@ impl Shared {
         while !self.ending.load(Ordering::SeqCst) {
             let now = Instant::now();
             if now >= next {
-                // After a delay of our own: no burst to catch up. A thread that is always late would otherwise never rest, and with
-                // its priority nobody else would run.
+                // Do not catch up after a delay. A thread that is always late would never sleep, and its real-time
+                // priority would starve all others.
                 next = if now - next < period { next + period } else { now + period };
                 if self.limit <= LIMIT || flying.len() < PATIENT_IN_FLIGHT {
                     match ask(target) {
@@ -122,7 +122,7 @@ impl Shared {
         }
     }
 
-    /// Carries one request on if it can be; nothing when it is over, and noted.
+    /// Advances a request. Once it has finished, records the result and returns `None`.
     fn step(&self, mut request: Request, ready: bool) -> Option<Request> {
         match if ready { request.advance() } else { Step::Waiting } {
             Step::Waiting if request.asked.elapsed() < self.limit => return Some(request),
@@ -133,13 +133,13 @@ impl Shared {
     }
 }
 
-/// Until something can be carried on or the next request is due; says which can.
+/// Waits until a socket is ready or the next request is due. Returns which sockets are ready.
 fn wait(flying: &[Request], next: Instant) -> Vec<bool> {
     let mut fds: Vec<PollFd<'_>> = flying
         .iter()
         .map(|r| PollFd::from_borrowed_fd(r.socket.as_fd(), if r.sent { PollFlags::IN } else { PollFlags::OUT }))
         .collect();
-    // An interrupted wait is as good as one that is over.
+    // An interrupted poll is harmless, because the caller loops.
     let _ = poll(&mut fds, Some(&timespec(next.saturating_duration_since(Instant::now()))));
     fds.iter().map(|fd| !fd.revents().is_empty()).collect()
 }
@@ -148,7 +148,7 @@ fn ask(target: SocketAddr) -> Result<Request, Errno> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
-    // Closed with a reset: a thousand finished requests leave no sockets that wait a minute.
+    // Close with a reset, so that finished requests do not pile up in `TIME_WAIT`.
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
     match connect(&socket, &target) {
         Ok(()) | Err(Errno::INPROGRESS) => Ok(Request { socket, asked: Instant::now(), sent: false, page: Vec::new() }),

@@ -1,5 +1,4 @@
-//! Programs inside a namespace: run to their end, or kept running with their words in a file.
-//! Not here: which namespaces; the caller builds the command that enters them.
+//! Runs programs inside namespaces, either to completion or in the background with a log file.
 
 use crate::stop::Stop;
 use anyhow::{Context, Result, bail};
@@ -12,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-/// How a program ended and what it said.
+/// The exit status and output of a program.
 #[derive(Debug, Clone)]
 pub struct Finished {
     pub status: ExitStatus,
@@ -26,22 +25,24 @@ impl Finished {
         self.status.code()
     }
 
+    /// Requires a successful exit. `what` names the action in the error.
+    ///
     /// # Errors
-    /// The program did not end with 0; its own words are in the error.
+    /// The exit status is not 0. The error includes the program's error output.
     pub fn ok(self, what: &str) -> Result<Finished> {
         if self.status.success() { Ok(self) } else { bail!("{what} failed ({}): {}", self.status, self.err.trim()) }
     }
 }
 
-/// Runs `command` to its end, at most `limit`.
+/// Runs `command` to completion, with `limit` as the timeout.
 pub(crate) fn finish(stop: &Stop, mut command: Command, limit: Duration) -> Result<Finished> {
-    // Files in memory and no pipes: a daemon that keeps the descriptor open must not keep us waiting.
+    // Use memory files instead of pipes, so that a daemon which inherits the descriptor cannot block the read.
     let (mut out, mut err) = (memory()?, memory()?);
     command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(err.try_clone()?).process_group(0);
     let mut child = command.spawn().with_context(|| format!("cannot start {}", describe(&command)))?;
     if !exited(stop, &child, limit).inspect_err(|_| end(&mut child))? {
         end(&mut child);
-        bail!("{} did not end within {limit:?}", describe(&command));
+        bail!("{} timed out after {limit:?}", describe(&command));
     }
     let status = child.wait()?;
     Ok(Finished { status, out: text(&mut out)?, err: text(&mut err)? })
@@ -53,7 +54,7 @@ pub fn signal(pids: &[u32], signal: Signal) -> bool {
     pids.filter(|pid| kill_process(*pid, signal).is_ok()).count() > 0
 }
 
-/// The end of a log.
+/// Returns the last `count` lines of `text`.
 pub fn last_lines(text: &str, count: usize) -> String {
     text.lines().skip(text.lines().count().saturating_sub(count)).collect::<Vec<_>>().join("\n")
 }
@@ -74,26 +75,26 @@ fn describe(command: &Command) -> String {
     format!("{} {}", command.get_program().to_string_lossy(), words.join(" "))
 }
 
-/// Waits for the end of `child` without taking its status.
+/// Waits for `child` to exit, without reaping it.
 pub(crate) fn exited(stop: &Stop, child: &Child, limit: Duration) -> Result<bool> {
     stop.wait_fd(pidfd(child.id())?.as_fd(), limit)
 }
 
 pub(crate) fn pidfd(pid: u32) -> Result<OwnedFd> {
-    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("no process id")?;
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).context("invalid process ID")?;
     Ok(pidfd_open(pid, PidfdFlags::empty())?)
 }
 
 pub(crate) fn end(child: &mut Child) {
-    // Both fail only when it is gone already.
+    // Both calls fail only if the child has already exited.
     let _ = child.kill();
     let _ = child.wait();
 }
 
-/// A program that runs on inside a node. Killed when dropped.
+/// A background program on a machine. Killed when dropped.
 #[derive(Debug)]
 pub struct Process {
-    // The program that entered the namespaces and waits there for the real one.
+    // The nsenter process, which waits for the actual program.
     outer: Child,
     inner: OwnedFd,
     inner_pid: u32,
@@ -125,17 +126,19 @@ impl Process {
         self.inner_pid
     }
 
-    /// Where its output goes.
+    /// Returns the path of the program's log.
     pub fn log(&self) -> &Path {
         &self.log
     }
 
+    /// Sends a signal to the process.
+    ///
     /// # Errors
-    /// It has ended already.
+    /// The process has already exited.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        pidfd_send_signal(&self.inner, signal).context("the process has ended already")?;
+        pidfd_send_signal(&self.inner, signal).context("the process has already exited")?;
         if signal == Signal::CONT {
-            // nsenter stops itself together with its child and would stay so.
+            // nsenter stops itself when its child stops, so it must be resumed too.
             if let Ok(outer) = pidfd(self.outer.id()) {
                 pidfd_send_signal(outer, signal)?;
             }
@@ -143,7 +146,7 @@ impl Process {
         Ok(())
     }
 
-    /// Waits for its end, at most `limit`; nothing if it still runs then.
+    /// Waits up to `limit` for the process to exit. Returns `None` if it is still running.
     ///
     /// # Errors
     /// Interrupted, or the wait fails.
@@ -151,7 +154,7 @@ impl Process {
         if exited(&self.stop, &self.outer, limit)? { Ok(Some(self.outer.wait()?)) } else { Ok(None) }
     }
 
-    /// Does it still run?
+    /// Returns whether the process is still running.
     pub fn running(&self) -> bool {
         !matches!(self.stop.wait_fd(self.inner.as_fd(), Duration::ZERO), Ok(true))
     }
@@ -169,12 +172,12 @@ fn inside(stop: &Stop, outer: &mut Child) -> Result<(u32, OwnedFd)> {
     let list = format!("/proc/{0}/task/{0}/children", outer.id());
     let found = stop.until(Duration::from_secs(10), || {
         if let Some(status) = outer.try_wait()? {
-            bail!("it ended at once: {status}");
+            bail!("the process exited immediately: {status}");
         }
         let children = std::fs::read_to_string(&list).unwrap_or_default();
         Ok(children.split_whitespace().next().and_then(|pid| pid.parse().ok()))
     })?;
-    let pid: u32 = found.context("it did not enter its namespaces within 10 s")?;
-    // Its parent has not collected it, so the number cannot belong to another process.
+    let pid: u32 = found.context("the process did not enter its namespaces within 10 s")?;
+    // The parent has not reaped the child, so its PID cannot have been reused.
     Ok((pid, pidfd(pid)?))
 }

@@ -1,5 +1,4 @@
-//! The lab's own directory: made, removed, and the remains of killed labs removed too.
-//! Not here: what lies in it.
+//! Creates and removes the lab's temporary directory, and cleans up after labs that were killed.
 
 use anyhow::{Context, Result};
 use std::fs::DirBuilder;
@@ -16,6 +15,8 @@ pub struct Scratch {
 }
 
 impl Scratch {
+    /// Creates the directory, after removing those of dead labs.
+    ///
     /// # Errors
     /// The directory cannot be made.
     pub fn new() -> Result<Scratch> {
@@ -24,17 +25,18 @@ impl Scratch {
         remove_stale(&parent);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = parent.join(format!("{PREFIX}{}-{number}", std::process::id()));
-        // Of an earlier process with the same number, so nobody's.
+        // An existing directory was left by an earlier process with the same PID.
         if path.exists() {
             std::fs::remove_dir_all(&path).with_context(|| format!("cannot remove the old {}", path.display()))?;
         }
         // create (not create_all) fails on anything that somebody put there meanwhile, a symbolic link included.
         DirBuilder::new().mode(0o700).create(&path).with_context(|| {
-            format!("cannot make the directory {} (set TMPDIR to a writable place)", path.display())
+            format!("cannot create directory {} (set TMPDIR to a writable location)", path.display())
         })?;
         Ok(Scratch { path })
     }
 
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -48,7 +50,7 @@ impl Drop for Scratch {
     }
 }
 
-/// A lab ended by SIGKILL could not remove its directory; its processes and namespaces ended with it.
+/// Removes the directories of labs that were killed with SIGKILL. Their processes and namespaces ended with them.
 fn remove_stale(parent: &Path) {
     let Ok(entries) = std::fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
@@ -56,7 +58,7 @@ fn remove_stale(parent: &Path) {
         let Some(pid) = name.to_str().and_then(owner) else { continue };
         let ours = entry.metadata().is_ok_and(|m| m.is_dir() && is_mine(&m));
         if ours && !Path::new(&format!("/proc/{pid}")).exists() {
-            // Somebody else may be removing it at this moment: not worth a word.
+            // Ignore errors: another lab may be removing it too.
             let _ = std::fs::remove_dir_all(entry.path());
         }
     }

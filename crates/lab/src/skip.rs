@@ -1,5 +1,4 @@
 //! Skipping a test whose tool or device is missing on this machine.
-//! Not here: counting skipped tests (xtask, testing/outcome.rs).
 
 use std::fmt::Display;
 use std::path::Path;

@@ -1,13 +1,12 @@
-//! What `systole status --json` prints, read as a user's script reads it. It shares no type with the daemon, so a renamed
-//! field fails here. Fields that the first released version lacks are optional.
-//! Not here: fields that neither demo, benches nor tests look at.
+//! Parses `systole status --json` as a user's script would. No types are shared with the daemon, so a renamed field
+//! causes a failure here. Fields that the first release lacks are optional.
 
 use crate::Node;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Empty while no daemon answers.
+/// The status of a node. Empty if no daemon responds.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Status {
     pub node: String,
@@ -21,19 +20,21 @@ pub struct Status {
     pub rivals: Vec<Rival>,
 }
 
+/// A cluster node, which may be the local one.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Peer {
     pub name: String,
     pub me: bool,
     pub state: String,
     pub systole: Option<bool>,
-    /// Each is a word, or an object with that word as its key.
+    /// The peer's conditions. Each is a string, or an object with that string as its key.
     pub named: Vec<Value>,
     pub last_beat_ms: Option<u64>,
     pub links: Vec<Link>,
     pub silence: Option<Silence>,
 }
 
+/// The state of one link to a peer.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Link {
     pub link: String,
@@ -41,11 +42,22 @@ pub struct Link {
     pub last_beat_ms: Option<u64>,
 }
 
+/// The failure detection state of a peer.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Silence {
     pub verdict: String,
+    #[serde(rename = "pulse")]
+    pub host_probe: Option<HostProbeJson>,
 }
 
+/// The state of the host probe for a peer.
+#[derive(Debug, Clone, Deserialize)]
+pub struct HostProbeJson {
+    /// The protocol that the peer answers, if any.
+    pub answers: Option<String>,
+}
+
+/// The state of a local link.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Medium {
     pub link: String,
@@ -54,12 +66,14 @@ pub struct Medium {
     pub power: Option<String>,
 }
 
+/// The state of a ping node.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Ping {
     pub name: String,
     pub alive: bool,
 }
 
+/// The state of a group.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct Group {
     pub key: String,
@@ -68,14 +82,27 @@ pub struct Group {
     pub fitness: String,
     pub why: String,
     pub warm: Option<Warm>,
+    pub elsewhere: Option<Elsewhere>,
 }
 
+/// Evidence that a group may be running although no reachable node claims it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Elsewhere {
+    /// A host answers for the service address. `serves` is whether the service responds too.
+    Answers { serves: Option<bool> },
+    /// An unreachable node may be running the group.
+    Unheard { nodes: Vec<String> },
+}
+
+/// The state of a group's warm services on each node.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Warm {
     pub here: String,
     pub others: Vec<(String, bool)>,
 }
 
+/// Another host that answers for a service address.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Rival {
     pub address: Option<String>,
@@ -85,23 +112,26 @@ pub struct Rival {
 }
 
 impl Status {
-    /// Runs the command on a machine.
+    /// Runs `systole status --json` on a machine.
     ///
     /// # Errors
     /// The machine is off, or as [`Status::read`].
     pub fn of(node: &Node) -> Result<Status> {
-        // Without the files a released version simulates no protection level, which would load the machine that is being measured.
+        // Hide the configuration: released versions would simulate the protection level, which loads the host under
+        // measurement.
         let done = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
         Status::read(&serde_json::from_str(&done.out).unwrap_or_default())
     }
 
+    /// Parses the JSON output of `systole status`.
+    ///
     /// # Errors
     /// A field is missing or has another type.
     pub fn read(json: &Value) -> Result<Status> {
         if json.get("nodes").is_none() {
             return Ok(Status::default());
         }
-        Status::deserialize(json).with_context(|| format!("this status cannot be read: {json}"))
+        Status::deserialize(json).with_context(|| format!("cannot parse the status: {json}"))
     }
 
     /// The node of that name, or an empty one.
@@ -114,7 +144,7 @@ impl Status {
         self.groups.first().cloned().unwrap_or_default()
     }
 
-    /// What a cable reports of the other machine's power.
+    /// Returns the peer's power state, as reported by a link.
     pub fn power(&self) -> Option<&str> {
         self.media.iter().find_map(|medium| medium.power.as_deref())
     }
@@ -135,10 +165,12 @@ impl Peer {
 }
 
 impl Group {
+    /// Returns whether the group is running or idle here, rather than in transition.
     pub fn is_still(&self) -> bool {
         self.here == "running" || self.here == "idle"
     }
 
+    /// Returns whether the group's warm services are ready on this node.
     pub fn is_warm(&self) -> bool {
         self.warm.as_ref().is_some_and(|warm| warm.here == "warm")
     }

@@ -1,5 +1,4 @@
-//! "Stop now": one handle that every wait in the lab listens to, and the signals that set it.
-//! Not here: what is cleaned up then; that is `Drop` of whatever holds something.
+//! A cancellation handle that interrupts every wait in the lab. Cleanup then happens through `Drop`.
 
 use anyhow::{Context, Result};
 use rustix::event::{PollFd, PollFlags, poll};
@@ -10,11 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Between two looks at a condition.
+/// The minimum interval between two polls of a condition.
 const LOOK: Duration = Duration::from_millis(5);
 const LOOK_MAX: Duration = Duration::from_millis(100);
 
-/// The lab was told to end: Ctrl-C, SIGTERM or SIGHUP.
+/// The error of a wait that was cancelled by SIGINT, SIGTERM or SIGHUP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Interrupted;
 
@@ -26,16 +25,16 @@ impl std::fmt::Display for Interrupted {
 
 impl std::error::Error for Interrupted {}
 
-/// Set once, seen by every wait. Clones are the same handle.
+/// A cancellation flag that stays set once triggered. Clones share the same flag.
 #[derive(Debug, Clone)]
 pub struct Stop {
-    // A pipe and not a flag, so that a wait on a descriptor can wait for this too.
+    // A pipe rather than an atomic, so that it can be polled together with other descriptors.
     read: Arc<OwnedFd>,
     write: Arc<OwnedFd>,
 }
 
 impl Stop {
-    /// A handle that nothing sets but [`Stop::trigger`].
+    /// Creates a handle that only [`Stop::trigger`] sets.
     ///
     /// # Errors
     /// No descriptors are left.
@@ -44,14 +43,14 @@ impl Stop {
         Ok(Stop { read: Arc::new(read), write: Arc::new(write) })
     }
 
-    /// A handle that SIGINT, SIGTERM and SIGHUP set. From here on they no longer end the process by themselves.
+    /// Creates a handle that SIGINT, SIGTERM and SIGHUP set. These signals then no longer terminate the process.
     ///
     /// # Errors
     /// The signals cannot be caught.
     pub fn on_signals() -> Result<Stop> {
         let stop = Stop::new()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        // Registered before this returns: a signal right after it already counts.
+        // Register the handlers before returning, so that no signal is missed.
         let (mut int, mut term, mut hup) = {
             let _inside = runtime.enter();
             (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?, signal(SignalKind::hangup())?)
@@ -71,16 +70,19 @@ impl Stop {
         Ok(stop)
     }
 
-    /// Sets it, for good.
+    /// Cancels all current and future waits.
     pub fn trigger(&self) {
-        // A full pipe is set already.
+        // If the pipe is full, the flag is already set.
         let _ = rustix::io::write(&*self.write, b"!");
     }
 
+    /// Returns whether the flag is set.
     pub fn is_set(&self) -> bool {
         matches!(wait_readable(&[self.read.as_fd()], Duration::ZERO), Ok(Some(_)))
     }
 
+    /// Fails if the flag is set.
+    ///
     /// # Errors
     /// [`Interrupted`] when it is set.
     pub fn check(&self) -> Result<()> {
@@ -99,11 +101,11 @@ impl Stop {
         }
     }
 
-    /// Looks at `condition` again and again until it gives something, at most `limit`. A look may start programs: it gets a
-    /// fifth of a processor at most, and leaves the rest to the work that is waited for.
+    /// Polls `condition` until it returns a value, for at most `limit`. A poll may start programs, so the pause is four
+    /// times its duration (within bounds), which leaves CPU time for the awaited work.
     ///
     /// # Errors
-    /// [`Interrupted`], or what `condition` fails with.
+    /// [`Interrupted`], or the error from `condition`.
     pub fn until<T>(&self, limit: Duration, mut condition: impl FnMut() -> Result<Option<T>>) -> Result<Option<T>> {
         let end = Instant::now() + limit;
         loop {
@@ -122,7 +124,7 @@ impl Stop {
         }
     }
 
-    /// Waits for the signal alone, without end.
+    /// Blocks until the flag is set.
     pub fn wait(&self) {
         while !matches!(wait_readable(&[self.read.as_fd()], Duration::from_secs(3600)), Ok(Some(_))) {}
     }
@@ -137,7 +139,7 @@ pub(crate) fn wait_readable(fds: &[BorrowedFd<'_>], limit: Duration) -> Result<O
             Ok(0) => return Ok(None),
             Ok(_) => return Ok(polled.iter().position(|fd| !fd.revents().is_empty())),
             Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error).context("waiting failed"),
+            Err(error) => return Err(error).context("poll failed"),
         }
     }
 }

@@ -1,6 +1,4 @@
-//! A third host on the switch that nobody invited: hears every beat that is broadcast, and sends whatever bytes it
-//! is told to, to all or to one.
-//! Not here: frames and their digests; the lab does not know what bytes mean to a node.
+//! A rogue host on the lab's switch, which captures broadcast heartbeats and sends arbitrary datagrams.
 
 use crate::client::card_up;
 use crate::namespace::{NETWORK, Namespace};
@@ -16,10 +14,10 @@ use std::time::{Duration, Instant};
 
 /// The port of Heartbeat.
 const PORT: u16 = 694;
-/// The longest datagram there is.
+/// The maximum size of a UDP datagram.
 const DATAGRAM: usize = 65_536;
 
-/// One datagram that passed.
+/// A captured datagram.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Datagram {
     pub at: Instant,
@@ -27,7 +25,7 @@ pub struct Datagram {
     pub bytes: Vec<u8>,
 }
 
-/// The uninvited host. Gone when dropped.
+/// A host that is not a cluster member. Removed when dropped.
 #[derive(Debug)]
 pub struct Stranger {
     socket: UdpSocket,
@@ -38,13 +36,13 @@ pub struct Stranger {
 }
 
 impl Stranger {
-    /// At `address` with prefix length; it listens from the first moment.
+    /// Creates the host at `address` (with prefix length), and starts capturing.
     pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Stranger> {
         let log = directory.join("stranger.log");
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &log)?;
         let port = switch.connect(&namespace, &Card::new("eth0"))?;
         card_up(&namespace, address)?;
-        // Unlike a client, it sends each datagram only once.
+        // Wait for the link, because this host never retransmits.
         switch.wait_for_link(&port, &namespace)?;
         let socket = namespace.in_network(|| {
             let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -55,10 +53,10 @@ impl Stranger {
         Ok(Stranger { socket, own, broadcast, ear: Ear::open(&namespace)?, _namespace: namespace })
     }
 
-    /// Sends one datagram to port 694 of everybody on the switch.
+    /// Broadcasts one datagram to port 694.
     ///
     /// # Errors
-    /// The kernel takes it not, for example because it is longer than a datagram can be.
+    /// The datagram cannot be sent, for example because it is too long.
     pub fn shout(&self, bytes: &[u8]) -> Result<()> {
         self.say(self.broadcast, bytes)
     }
@@ -68,11 +66,11 @@ impl Stranger {
     /// # Errors
     /// As [`Stranger::shout`].
     pub fn say(&self, to: Ipv4Addr, bytes: &[u8]) -> Result<()> {
-        self.socket.send_to(bytes, (to, PORT)).with_context(|| format!("{} bytes to {to}", bytes.len()))?;
+        self.socket.send_to(bytes, (to, PORT)).with_context(|| format!("cannot send {} bytes to {to}", bytes.len()))?;
         Ok(())
     }
 
-    /// Everything heard on port 694 since `from`, in order. Its own shouts are not among it.
+    /// Returns the datagrams received from other hosts since `from`, in order.
     pub fn heard(&self, from: Instant) -> Vec<Datagram> {
         let mut heard = self.ear.heard(from);
         heard.retain(|datagram| datagram.from.ip() != self.own);
@@ -80,7 +78,7 @@ impl Stranger {
     }
 }
 
-/// Listens on port 694 in some network, beside any other listener. Ends when dropped.
+/// Captures datagrams on UDP port 694, alongside other listeners, until dropped.
 #[derive(Debug)]
 pub struct Ear {
     shared: Arc<Shared>,
@@ -95,10 +93,10 @@ struct Shared {
 
 impl Ear {
     /// # Errors
-    /// The network cannot be entered, or the port belongs to somebody alone.
+    /// The namespace cannot be entered, or another socket has bound the port exclusively.
     pub(crate) fn open(namespace: &Namespace) -> Result<Ear> {
         let socket = namespace.in_network(listening)?;
-        // Wakes to see whether it shall end.
+        // The timeout lets the thread check whether it should exit.
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
         let shared = Arc::new(Shared::default());
         let worker = Arc::clone(&shared);
@@ -106,7 +104,7 @@ impl Ear {
         Ok(Ear { shared, thread: Some(thread) })
     }
 
-    /// Everything heard since `from`, in order.
+    /// Returns the datagrams received since `from`, in order.
     pub fn heard(&self, from: Instant) -> Vec<Datagram> {
         self.shared.heard().iter().filter(|datagram| datagram.at >= from).cloned().collect()
     }
@@ -136,7 +134,7 @@ impl Shared {
     }
 }
 
-/// A socket that shares its port with the node that lives in the same network.
+/// Binds port 694 with `SO_REUSEADDR`, so that a daemon in the same namespace can use it too.
 fn listening() -> Result<UdpSocket> {
     use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
     let socket = socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
@@ -145,7 +143,7 @@ fn listening() -> Result<UdpSocket> {
     Ok(UdpSocket::from(socket))
 }
 
-/// Of `a.b.c.d/prefix` the address itself and the one of everybody.
+/// Returns the host and broadcast addresses of `a.b.c.d/prefix`.
 fn places(address: &str) -> Result<(Ipv4Addr, Ipv4Addr)> {
     let (ip, prefix) = address.split_once('/').context("an address needs its prefix length")?;
     let (ip, prefix): (Ipv4Addr, u32) = (ip.parse()?, prefix.parse()?);

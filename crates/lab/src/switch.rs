@@ -1,5 +1,4 @@
-//! The Ethernet switch: a bridge in a network namespace of its own, with ports that lose their carrier or swallow frames.
-//! Not here: addresses; those belong to the machines at the other end.
+//! The lab's Ethernet switch: a bridge in its own network namespace, whose ports can lose carrier or drop frames.
 
 use crate::namespace::{NETWORK, Namespace};
 use crate::process::Finished;
@@ -10,7 +9,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// No spanning tree and no snooping: a port forwards from the first moment, as a plain switch from a shop does.
+/// Disables spanning tree and snooping, so that ports forward immediately, as on an unmanaged switch.
 const SCRIPT: &str = "
 ip link add br0 type bridge stp_state 0 forward_delay 0 mcast_snooping 0
 ip link set lo up
@@ -19,26 +18,28 @@ ip link set br0 up
 
 const LIMIT: Duration = Duration::from_secs(20);
 
+/// A bridge in its own network namespace.
 #[derive(Debug)]
 pub struct Switch {
     namespace: Namespace,
     ports: AtomicU32,
 }
 
-/// One plug on the switch.
+/// A switch port.
 #[derive(Debug, Clone)]
 pub struct Port {
     name: String,
 }
 
 impl Port {
+    /// Returns the port's interface name.
     pub fn name(&self) -> &str {
         &self.name
     }
 }
 
-/// A network card. It keeps its hardware address over a power cut: with a new one, the neighbours would send to the old one for
-/// most of a minute.
+/// A network interface. Its MAC address survives a power failure; otherwise neighbours would keep using the old one for
+/// up to a minute.
 #[derive(Debug, Clone)]
 pub struct Card {
     name: &'static str,
@@ -46,6 +47,7 @@ pub struct Card {
 }
 
 impl Card {
+    /// Defines an interface with a random MAC address.
     pub fn new(name: &'static str) -> Card {
         let [a, b, c, d, e, ..] = RandomState::new().hash_one(name).to_ne_bytes();
         Card { name, hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
@@ -53,21 +55,23 @@ impl Card {
 }
 
 impl Switch {
+    /// Creates the switch, with its log in `directory`.
     pub fn new(stop: &Stop, directory: &Path) -> Result<Switch> {
         let namespace = Namespace::start(stop, NETWORK, SCRIPT, &[], &directory.join("switch.log"))?;
         Ok(Switch { namespace, ports: AtomicU32::new(1) })
     }
 
+    /// Returns the PID that holds the switch's namespace.
     pub fn pid(&self) -> u32 {
         self.namespace.pid()
     }
 
-    /// A new cable to `machine`, where it ends in that card.
+    /// Creates the interface in `machine`, and connects it to a new port.
     pub fn connect(&self, machine: &Namespace, card: &Card) -> Result<Port> {
         self.connect_to(machine, card, "br0")
     }
 
-    /// The same to another bridge.
+    /// Like [`Switch::connect`], for another bridge.
     pub fn connect_to(&self, machine: &Namespace, card: &Card, bridge: &str) -> Result<Port> {
         let name = format!("port{}", self.ports.fetch_add(1, Ordering::Relaxed));
         let machine = machine.pid().to_string();
@@ -86,25 +90,27 @@ impl Switch {
         Ok(())
     }
 
-    /// Out: both ends lose the carrier at once.
+    /// Unplugs a port, so that both ends lose carrier.
     pub fn unplug(&self, port: &Port) -> Result<()> {
         self.ip(&["link", "set", &port.name, "down"])
     }
 
+    /// Reconnects an unplugged port.
     pub fn plug(&self, port: &Port) -> Result<()> {
         self.ip(&["link", "set", &port.name, "up"])
     }
 
-    /// The port swallows every frame both ways and shows its light all the same: it is up, but on no bridge.
+    /// Drops all frames but keeps the carrier up, by detaching the port from the bridge.
     pub fn silence(&self, port: &Port) -> Result<()> {
         self.ip(&["link", "set", &port.name, "nomaster"])
     }
 
+    /// Reverses [`Switch::silence`].
     pub fn unsilence(&self, port: &Port) -> Result<()> {
         self.ip(&["link", "set", &port.name, "master", "br0"])
     }
 
-    /// The port loses what its machine says, and passes on what others do.
+    /// Drops only the frames that the port's machine sends.
     pub fn mute(&self, port: &Port) -> Result<()> {
         let rules = format!(
             "add table netdev mute-{0}; add chain netdev mute-{0} in {{ type filter hook ingress device {0} priority 0; policy drop; }}",
@@ -114,12 +120,13 @@ impl Switch {
         Ok(())
     }
 
+    /// Reverses [`Switch::mute`].
     pub fn unmute(&self, port: &Port) -> Result<()> {
         self.namespace.run(&["nft", &format!("delete table netdev mute-{}", port.name)], LIMIT)?.ok("nft")?;
         Ok(())
     }
 
-    /// Takes the cable away for good; its end in the machine goes with it, or has gone before it with the machine.
+    /// Deletes the port's veth pair. Succeeds if it has already disappeared with the machine.
     pub fn remove(&self, port: &Port) -> Result<()> {
         let gone = "ip link delete \"$0\" 2>/dev/null || ! ip link show \"$0\"";
         self.namespace.run(&["bash", "-c", gone, &port.name], LIMIT)?.ok("ip link delete")?;

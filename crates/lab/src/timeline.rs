@@ -1,18 +1,17 @@
-//! What the client saw, as a list of answers, and the questions asked of it: gaps, moves, who answers.
-//! Not here: the asking; that is prober.rs.
+//! The client's recorded HTTP results, and queries that measure outages in them.
 
 use std::time::{Duration, Instant};
 
-/// One request. `who` is the name on the page, or nothing if no good page came.
+/// The result of one request. `who` is the node that served it, or `None` if it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answer {
     pub asked: Instant,
-    /// When the page was complete, or when the request was given up.
+    /// The time at which the request completed or failed.
     pub done: Instant,
     pub who: Option<String>,
 }
 
-/// A time without a good page: from one good page to the next, or to the end of the observation.
+/// The time from one successful response to the next, or to the end of the observation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
     pub length: Duration,
@@ -20,7 +19,7 @@ pub struct Gap {
     pub after: Option<String>,
 }
 
-/// All answers so far, in the order in which they were done.
+/// All results, in order of completion.
 #[derive(Debug, Clone, Default)]
 pub struct Timeline {
     pub answers: Vec<Answer>,
@@ -31,14 +30,14 @@ impl Timeline {
         self.answers.iter().filter_map(|answer| Some((answer.done, answer.who.as_deref()?)))
     }
 
-    /// The longest time without a good page between the two moments. A gap that began before `from` counts from the
-    /// good page before it; one that lasts at `until` counts up to there.
+    /// Returns the longest gap between successful responses in the interval. A gap that started before `from` counts in
+    /// full; one that is still open ends at `until`.
     pub fn longest_gap(&self, from: Instant, until: Instant) -> Gap {
         let last = self.good().rev().find(|(at, _)| *at <= from).map_or((from, None), |(at, who)| (at, Some(who)));
         self.longest(last, from, until)
     }
 
-    /// The same for what came after `from` alone: a gap that began before it counts from `from`.
+    /// Like [`Timeline::longest_gap`], but a gap that started earlier counts only from `from`.
     pub fn longest_gap_after(&self, from: Instant, until: Instant) -> Gap {
         self.longest((from, None), from, until)
     }
@@ -56,7 +55,7 @@ impl Timeline {
         longest
     }
 
-    /// For how long altogether there was no good page between the two moments; what is shorter than `least` is none.
+    /// Sums the gaps in the interval, ignoring those shorter than `least`.
     pub fn dark(&self, from: Instant, until: Instant, least: Duration) -> Duration {
         let within = self.good().map(|(at, _)| at).filter(|at| *at > from && *at <= until);
         let mut last = from;
@@ -64,31 +63,31 @@ impl Timeline {
         gaps.filter(|gap| *gap >= least).sum()
     }
 
-    /// From the last good page of anybody else to the first good page of `new`, looking from `from` on; nothing while
-    /// `new` has not answered.
+    /// Returns the time from the last response of any other node to the first response of `new` after `from`. `None` if
+    /// `new` has not responded yet.
     pub fn moved(&self, from: Instant, new: &str) -> Option<Duration> {
         let first = self.good().find(|(at, who)| *at > from && *who == new)?.0;
         let last = self.good().rev().find(|(at, who)| *at <= first && *who != new).map_or(from, |(at, _)| at);
         Some(first.saturating_duration_since(last))
     }
 
-    /// The first good page of `new` after `from`.
+    /// Returns the time of the first successful response from `new` after `from`.
     pub fn first(&self, from: Instant, new: &str) -> Option<Instant> {
         self.good().find(|(at, who)| *at > from && *who == new).map(|(at, _)| at)
     }
 
-    /// The last `count` requests since `from` were all answered well, and by `who`.
+    /// Returns whether `who` served all of the last `count` requests since `from`.
     pub fn steady(&self, from: Instant, who: &str, count: usize) -> bool {
         let recent = self.answers.iter().rev().take_while(|answer| answer.done > from).take(count);
         recent.filter(|answer| answer.who.as_deref() == Some(who)).count() == count
     }
 
-    /// How many requests done between the two moments got no good page.
+    /// Counts the requests that failed in the interval.
     pub fn failed(&self, from: Instant, until: Instant) -> usize {
         self.answers.iter().filter(|a| a.done > from && a.done <= until && a.who.is_none()).count()
     }
 
-    /// The machine that gave the newest good page.
+    /// Returns the node that served the latest successful response.
     pub fn newest(&self) -> Option<&str> {
         self.good().next_back().map(|(_, who)| who)
     }

@@ -1,32 +1,31 @@
-//! Turns for tests: machines of the lab wait more than they compute, so as many live side by side as the processors bear.
-//! Not here: what is done with them.
+//! Limits how many lab tests run at once. They mostly wait, so more are admitted as long as the CPUs have capacity.
 
 use std::cell::Cell;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// How long the processors are watched before one more begins: what began before it has shown by then what it needs.
+/// How long CPU load is sampled before admitting a test. By then the previous test's load is visible.
 const WATCHED: Duration = Duration::from_millis(400);
-/// Per cent of the processors' time that may be in use when one more begins.
+/// The CPU usage, in per cent, below which another test is admitted.
 const BUSY: u64 = 75;
 
-/// The most tests on one processor, however little they compute.
+/// The maximum number of tests per CPU, regardless of load.
 const EACH: usize = 6;
 
-/// The right to have machines, until it is dropped; nothing in it where its thread had one already.
+/// A permit to run lab machines, released on drop. Empty if the thread already held one.
 #[derive(Debug)]
 pub struct Turn(Option<Kind>);
 
-/// What a test bears beside itself.
+/// Whether a test can run alongside others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// As many others as the processors bear.
+    /// The test may run alongside others.
     Shared,
     /// No other test: it measures time or loads the machine.
     Alone,
 }
 
-/// How many have a turn, and how many wait for one, by kind.
+/// The numbers of running and waiting tests, indexed by kind.
 #[derive(Debug, Default)]
 struct Books {
     running: [usize; 2],
@@ -35,17 +34,16 @@ struct Books {
 
 static BOOKS: Mutex<Books> = Mutex::new(Books { running: [0; 2], waiting: [0; 2] });
 static CHANGED: Condvar = Condvar::new();
-/// One at a time looks at the load: all who look together would see the same idle processors.
+/// Serialises load sampling. Tests that sampled at the same time would all see the same idle CPUs.
 static DOOR: Mutex<()> = Mutex::new(());
 
 thread_local! {
-    /// Turns that this thread has: a thread with one does not wait for another.
+    /// The number of permits that this thread holds. Nested requests do not wait.
     static MINE: Cell<usize> = const { Cell::new(0) };
 }
 
 impl Turn {
-    /// Waits until the processors have time for one more. As many as there are processors always have it, whatever else the
-    /// machine does.
+    /// Waits until the CPUs have capacity for another test. One test per CPU is always admitted, regardless of load.
     pub fn take() -> Turn {
         Turn::of(Kind::Shared)
     }
@@ -65,7 +63,7 @@ impl Turn {
             books = CHANGED.wait(books).unwrap_or_else(PoisonError::into_inner);
         }
         drop(books);
-        // Kept until this one is in the books.
+        // Hold the lock until this test is counted as running.
         let _door = (kind == Kind::Shared).then(wait_for_processors);
         let mut books = self::books();
         books.waiting[kind as usize] -= 1;
@@ -109,23 +107,23 @@ fn wait_for_processors() -> MutexGuard<'static, ()> {
     }
 }
 
-/// Per cent of the processors' time that was in use. What runs at a lower priority gives way, and does not count.
+/// Samples CPU usage in per cent. Niced processes do not count, because they yield to tests.
 fn busy_during(time: Duration) -> u64 {
     let before = read_times();
     std::thread::sleep(time);
     let (before, after) = (before, read_times());
     let all = after.0.saturating_sub(before.0);
-    // Two looks in the same tick tell nothing.
+    // If no tick has passed, assume full load.
     (after.1.saturating_sub(before.1) * 100).checked_div(all).unwrap_or(100)
 }
 
-/// All time of all processors so far, and how much of it was in use.
+/// Returns the total and busy time of all CPUs.
 fn read_times() -> (u64, u64) {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     times(text.lines().next().unwrap_or_default())
 }
 
-/// Of the line `cpu user nice system idle iowait irq softirq steal`.
+/// Parses the line `cpu user nice system idle iowait irq softirq steal`.
 fn times(line: &str) -> (u64, u64) {
     let numbers: Vec<u64> = line.split_whitespace().skip(1).take(8).filter_map(|word| word.parse().ok()).collect();
     let free = [1, 3, 4].iter().filter_map(|place| numbers.get(*place)).sum::<u64>();

@@ -1,5 +1,5 @@
-//! Sets up a lab, says what it made, and holds it until a signal comes: what the tests of leaving nothing behind end
-//! in every way there is.
+//! Sets up a lab, prints its processes and namespaces, and waits for a signal. The cleanup tests terminate it in
+//! various ways.
 #![forbid(unsafe_code)]
 
 use anyhow::Result;

@@ -1,5 +1,4 @@
-//! The three files of the tutorial: as it prints them, and as `systole check --fix` corrects them.
-//! Not here: what the pair does with them (steps.rs).
+//! The demo step that checks the tutorial's faulty configuration and repairs it with `systole check --fix`.
 
 use super::report::Report;
 use crate::Pair;
@@ -12,15 +11,16 @@ const FILES: [(&str, &str); 3] = [
     ("authkeys", include_str!("../../tutorial/authkeys")),
 ];
 
+/// Shows the errors in the original files, fixes them, and verifies the result on both nodes.
 pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
     write_as_printed(pair)?;
-    report.say("  systole check, on the files as the tutorial prints them:");
+    report.say("  systole check, on the tutorial's original files:");
     let check = pair.alpha.node.run(&["systole", "check"])?;
     let words = format!("{}{}", check.out, check.err);
     report.quote(&words);
-    report.checked("the printed files are refused (exit status 2)", check.code() == Some(2));
+    report.checked("the original files are rejected (exit status 2)", check.code() == Some(2));
     for fault in ["demarrer", "serveur-miatre", "IPaddr2 ::", "MailTo ::root", "authkeys", "crc"] {
-        report.checked(&format!("named: {fault}"), words.contains(fault));
+        report.checked(&format!("problem reported: {fault}"), words.contains(fault));
     }
     report.say("  systole check --fix:");
     let fix = correct(pair)?;
@@ -31,15 +31,15 @@ pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
         if !good {
             report.quote(&format!("{}{}", again.out, again.err));
         }
-        report.checked(&format!("the corrected files have no error on {}", node.name()), good);
+        report.checked(&format!("the corrected files are valid on {}", node.name()), good);
         if !good {
-            bail!("the pair cannot start with these files");
+            bail!("the cluster cannot start with this configuration");
         }
     }
     Ok(())
 }
 
-/// For a pair whose steps are about something else.
+/// Installs the corrected configuration without reporting anything.
 pub fn prepare(pair: &Pair) -> Result<()> {
     write_as_printed(pair)?;
     correct(pair).map(drop)
@@ -49,14 +49,15 @@ fn write_as_printed(pair: &Pair) -> Result<()> {
     FILES.iter().try_for_each(|(name, text)| pair.alpha.node.write(name, text, 0o644))
 }
 
-/// Corrects them on the master, and has the slave have the same.
+/// Fixes the files on the home node and copies them to the standby.
 fn correct(pair: &Pair) -> Result<Finished> {
-    let (master, slave) = (&pair.alpha.node, &pair.beta.node);
-    let fix = master.run(&["systole", "check", "--fix"])?;
-    std::fs::create_dir_all(slave.disk("/etc/ha.d"))?;
+    let (home, standby) = (&pair.alpha.node, &pair.beta.node);
+    let fix = home.run(&["systole", "check", "--fix"])?;
+    std::fs::create_dir_all(standby.disk("/etc/ha.d"))?;
     for (name, _) in FILES {
         let path = format!("/etc/ha.d/{name}");
-        std::fs::copy(master.disk(&path), slave.disk(&path)).with_context(|| format!("{path} for the slave"))?;
+        std::fs::copy(home.disk(&path), standby.disk(&path))
+            .with_context(|| format!("cannot copy {path} to the standby"))?;
     }
     Ok(fix)
 }

@@ -1,5 +1,5 @@
-//! What the steps of the demo share: the tutorial's names, and waits that show their progress. Alpha is the master, beta the slave.
-//! Not here: verdicts.
+//! Helpers shared by the demo steps, mostly waits that show their progress. Alpha is the home node, and beta the
+//! standby.
 
 use super::report::Report;
 use super::{DEADTIME, PATIENCE};
@@ -17,22 +17,22 @@ impl Pair {
         Ok(pair)
     }
 
-    /// Waits for the first good page of `who` since `from`.
+    /// Waits for the first successful response from `who` after `from`.
     pub(super) fn page_of(&self, report: &Report, who: &str, from: Instant) -> Result<Instant> {
-        let what = format!("the page of {who}");
+        let what = format!("a response from {who}");
         report.wait(self.stop(), &what, PATIENCE, || Ok(self.prober.look(|seen| seen.first(from, who))))
     }
 
     /// Waits until `count` requests in a row were answered by `who`.
     pub(super) fn steady(&self, report: &Report, who: &str, count: usize) -> Result<()> {
         let from = Instant::now();
-        let what = format!("{count} pages in a row from {who}");
+        let what = format!("{count} consecutive responses from {who}");
         report.wait(self.stop(), &what, PATIENCE, || {
             Ok(self.prober.look(|seen| seen.steady(from, who, count)).then_some(()))
         })
     }
 
-    /// Waits until the master alone serves, as at the start of every step.
+    /// Waits until only the home node serves, which is the starting state of every step.
     pub(super) fn home(&self, report: &Report) -> Result<()> {
         self.steady(report, self.alpha.node.name(), 100)?;
         self.only_holder(report, self.alpha.node.name())
@@ -40,7 +40,7 @@ impl Pair {
 
     /// Waits until `who` holds the address, and nobody else.
     pub(super) fn only_holder(&self, report: &Report, who: &str) -> Result<()> {
-        let what = format!("the address on {who} alone");
+        let what = format!("the service address to be on {who} only");
         report.wait(self.stop(), &what, DEADTIME, || Ok((self.holders.now()? == [who]).then_some(())))
     }
 
@@ -62,39 +62,41 @@ impl Pair {
         Ok(())
     }
 
-    /// The last words of both daemons, for a step that failed: enough for a move, the way back, and what came between.
+    /// Prints the end of both daemon logs after a failed step. Forty lines cover a failover and a failback.
     pub(super) fn explain(&self, report: &mut Report) {
         for member in self.both().into_iter().filter(|member| member.daemon.is_some()) {
-            report.say(&format!("  The last words of the daemon on {}:", member.node.name()));
+            report.say(&format!("  End of the daemon's log on {}:", member.node.name()));
             report.quote(&last_lines(&member.said(), 40));
         }
     }
 
-    /// What to type while `--keep` holds the pair.
+    /// Returns the instructions that `--keep` prints.
     pub(super) fn how_to_play(&self) -> Vec<String> {
-        let mut lines = vec!["Type this in another terminal, as root.".to_owned()];
+        let mut lines = vec!["Run these commands as root in another terminal.".to_owned()];
         for member in self.both() {
             let Ok(pid) = member.node.pid() else { continue };
             let name = member.node.name();
-            lines.push(format!("  A shell on {name} (there: systole status, systole standby, ps aux, ip address):"));
+            lines.push(format!(
+                "  Open a shell on {name} (then try systole status, systole standby, ps aux, ip address):"
+            ));
             lines.push(format!("    nsenter -t {pid} -m -u -i -n -p env PATH=\"$PATH:/opt/systole/bin\" bash"));
             if let Some(port) = member.node.port() {
                 let switch = self.lab.switch_pid();
                 lines.push(format!(
-                    "  Pull its RJ45, or put it back: nsenter -t {switch} -n ip link set {port} down|up"
+                    "  Unplug or reconnect its network cable: nsenter -t {switch} -n ip link set {port} down|up"
                 ));
             }
         }
-        lines.push("  The client's browser, if curl is installed:".to_owned());
+        lines.push("  Request the web page from the client (needs curl):".to_owned());
         lines.push(format!("    nsenter -t {} -n curl http://{ADDRESS}/", self.client.pid()));
-        lines.push(format!("  The logs: {}/logs", self.lab.directory().display()));
-        lines.push("  The end of it all: Ctrl-C here.".to_owned());
+        lines.push(format!("  Logs: {}/logs", self.lab.directory().display()));
+        lines.push("  Press Ctrl-C here to stop the demo and clean up.".to_owned());
         lines
     }
 }
 
 impl Member {
-    /// Starts the daemon as a person does, and has it record what it decides.
+    /// Starts the daemon in the foreground, with recording enabled.
     pub(super) fn start(&mut self) -> Result<()> {
         self.launch(&["systole", "daemon", "--log", "human", "--record"])
     }
@@ -103,7 +105,7 @@ impl Member {
         Ok(!self.node.pids(Seen::is_apache)?.is_empty())
     }
 
-    /// The age of the newest beat of `other`, if the daemon answers and has heard one.
+    /// Returns the age of the latest heartbeat from `other`, if the daemon responds and has received one.
     pub(super) fn last_beat(&self, other: &str) -> Result<Option<Duration>> {
         Ok(Status::of(&self.node)?.node(other).last_beat_ms.map(Duration::from_millis))
     }

@@ -1,5 +1,4 @@
-//! What the demo prints: titles, progress, verdicts, and the table at the end.
-//! Not here: any measuring.
+//! The demo's output: step titles, progress, results and the final table.
 
 use super::script::Script;
 use crate::stop::Stop;
@@ -7,7 +6,7 @@ use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// One measured or checked thing.
+/// The result of one measurement or check.
 #[derive(Debug, Clone)]
 struct Row {
     step: usize,
@@ -18,24 +17,24 @@ struct Row {
     passed: bool,
 }
 
-/// Prints as it goes, and remembers the rows.
+/// Prints results as they arrive, and collects them for the final table.
 #[derive(Debug)]
 pub struct Report {
     rows: Vec<Row>,
     step: usize,
     title: &'static str,
-    /// Are its words and verdicts heard? What it waits for is, always.
+    /// Whether messages and results are printed. Progress lines are always printed.
     heard: bool,
     script: Arc<Script>,
 }
 
 impl Report {
-    /// Prints to standard output; sets `stop` when nobody reads it any more.
+    /// Creates a report on standard output. Triggers `stop` if that is closed.
     pub fn new(stop: &Stop) -> Report {
         Report { rows: Vec::new(), step: 0, title: "", heard: true, script: Arc::new(Script::new(stop)) }
     }
 
-    /// Of steps that others do meanwhile: told in their place.
+    /// Creates a report for steps that run in parallel. Its output appears in step order.
     pub fn beside(&self) -> Report {
         Report { rows: Vec::new(), script: Arc::clone(&self.script), ..*self }
     }
@@ -45,41 +44,42 @@ impl Report {
         Report { heard: false, ..self.beside() }
     }
 
-    /// Takes over what another report has found.
+    /// Merges the results of another report.
     pub fn add(&mut self, other: Report) {
         self.rows.extend(other.rows);
         self.rows.sort_by_key(|row| row.step);
     }
 
-    /// One line.
+    /// Prints one line.
     pub fn say(&self, line: &str) {
         if self.heard {
             self.script.say(self.step, line);
         }
     }
 
-    /// What a program said, set off from our own words.
+    /// Prints a program's output as an indented quotation.
     pub fn quote(&self, text: &str) {
         for line in text.lines() {
             self.say(&format!("    | {line}"));
         }
     }
 
+    /// Starts a step and prints its title.
     pub fn begin(&mut self, step: usize, title: &'static str) {
         (self.step, self.title) = (step, title);
         self.say("");
         self.say(&format!("Step {step}: {title}"));
     }
 
-    /// Nothing more is said about this step.
+    /// Marks the output of a step as complete.
     pub fn end(&self, step: usize) {
         self.script.end(step);
     }
 
-    /// Waits for `condition`, telling so while it lasts.
+    /// Waits for `condition`, printing progress meanwhile.
     ///
     /// # Errors
-    /// Interrupted, what `condition` fails with, or it did not come within `limit`.
+    /// The wait is interrupted, `condition` fails, or `limit` expires.
     pub fn wait<T>(
         &self,
         stop: &Stop,
@@ -98,33 +98,33 @@ impl Report {
             }
             Ok(found)
         });
-        found?.with_context(|| format!("waited {} s in vain for {what}", limit.as_secs()))
+        found?.with_context(|| format!("timed out after {} s waiting for {what}", limit.as_secs()))
     }
 
-    /// A thing that was measured: passes when the outage is within the bound and no two machines held the address.
+    /// Records a measurement. It passes if the outage is within `bound` and the address was never on two nodes.
     pub fn measured(&mut self, what: &str, outage: Duration, two: Duration, bound: Duration) {
         let passed = outage <= bound && two.is_zero();
         let bound = format!("at most {}, 0 s", seconds(bound));
         self.row(what, Some(outage), Some(two), bound, passed);
     }
 
-    /// A thing that is so or not.
+    /// Records a pass/fail check.
     pub fn checked(&mut self, what: &str, passed: bool) {
-        self.row(what, None, None, "yes".to_owned(), passed);
+        self.row(what, None, None, "-".to_owned(), passed);
     }
 
-    /// The step could not be carried to its end.
+    /// Records that the step aborted with an error.
     pub fn broken(&mut self, error: &anyhow::Error) {
         self.say(&format!("  {error:#}"));
         let title = self.title.to_owned();
-        self.row(&title, None, None, "to its end".to_owned(), false);
+        self.row(&title, None, None, "must complete".to_owned(), false);
     }
 
     fn row(&mut self, what: &str, outage: Option<Duration>, two: Option<Duration>, bound: String, passed: bool) {
         let verdict = verdict(passed);
         match (outage, two) {
             (Some(outage), Some(two)) => self.say(&format!(
-                "  {verdict}  {what}: outage {}, two holders {} (bound: {bound})",
+                "  {verdict}  {what}: outage {}, split brain {} (limits: {bound})",
                 seconds(outage),
                 seconds(two)
             )),
@@ -133,7 +133,7 @@ impl Report {
         self.rows.push(Row { step: self.step, what: what.to_owned(), outage, two, bound, passed });
     }
 
-    /// Did anything of that step fail?
+    /// Returns whether any check of the step failed.
     pub fn failed(&self, step: usize) -> bool {
         self.rows.iter().any(|row| row.step == step && !row.passed)
     }
@@ -143,11 +143,11 @@ impl Report {
         !self.rows.is_empty() && self.rows.iter().all(|row| row.passed)
     }
 
-    /// Everything once more, side by side.
+    /// Prints all results as a table.
     pub fn table(&mut self) {
         self.step = super::script::AFTER;
         let dash = |value: Option<Duration>| value.map_or_else(|| "-".to_owned(), seconds);
-        let head = ["step", "what", "outage", "two holders", "bound (outage, two holders)", ""].map(str::to_owned);
+        let head = ["step", "check", "outage", "split brain", "limits (outage, split brain)", ""].map(str::to_owned);
         let rows: Vec<[String; 6]> = std::iter::once(head)
             .chain(self.rows.iter().map(|row| {
                 let step = row.step.to_string();
@@ -178,7 +178,7 @@ fn verdict(passed: bool) -> &'static str {
     if passed { "PASS" } else { "FAIL" }
 }
 
-/// As a person reads it: milliseconds while they matter.
+/// Formats a duration in seconds, with millisecond precision below 10 s.
 pub fn seconds(duration: Duration) -> String {
     match duration.as_secs_f64() {
         0.0 => "0 s".to_owned(),

@@ -1,6 +1,4 @@
-//! The order in which things are told: step by step, whichever ends first. The step that is being told is heard as it goes, what
-//! others say meanwhile is kept until it is their turn.
-//! Not here: what is said.
+//! Prints the output of parallel steps in step order. The current step prints immediately; later steps are buffered.
 
 use crate::stop::Stop;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,12 +6,13 @@ use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// How often a progress line is written where it cannot be overwritten, and where it can.
+/// The intervals between progress lines: slow in a file or pipe, fast on a terminal, where they overwrite each other.
 const SLOW: Duration = Duration::from_secs(3);
 const FAST: Duration = Duration::from_millis(100);
-/// The step of words that follow all steps.
+/// The step number for output that follows all steps.
 pub const AFTER: usize = usize::MAX;
 
+/// The output shared by all steps.
 #[derive(Debug)]
 pub struct Script {
     told: Mutex<Told>,
@@ -23,36 +22,37 @@ pub struct Script {
 
 #[derive(Debug, Default)]
 struct Told {
-    /// The step that is heard. What belongs to none, or to one before it, is heard at once.
+    /// The current step. Its output, and that of earlier steps, is printed immediately.
     now: usize,
     kept: BTreeMap<usize, Vec<String>>,
     ended: BTreeSet<usize>,
-    /// A progress line stands where the next line belongs.
+    /// The terminal shows a progress line, which must be erased before the next line.
     waiting: bool,
 }
 
 impl Script {
-    /// Prints to standard output; sets `stop` when nobody reads it any more.
+    /// Creates a printer for standard output. Triggers `stop` if that is closed.
     pub fn new(stop: &Stop) -> Script {
         let told = Told { now: 1, ..Told::default() };
         Script { told: Mutex::new(told), terminal: std::io::stdout().is_terminal(), stop: stop.clone() }
     }
 
+    /// Prints or buffers one line of a step.
     pub fn say(&self, step: usize, line: &str) {
         self.with(|told, out| told.say(step, line, out));
     }
 
-    /// Nothing more comes of this step: the next one is heard.
+    /// Marks a step as complete, and prints any buffered output that is next in order.
     pub fn end(&self, step: usize) {
         self.with(|told, out| told.end(step, out));
     }
 
-    /// How long a wait is silent between two lines of progress.
+    /// Returns the interval between progress lines.
     pub fn rhythm(&self) -> Duration {
         if self.terminal { FAST } else { SLOW }
     }
 
-    /// What a step waits for, if it is the one that is heard.
+    /// Prints a progress line, unless the step's output is still being buffered.
     pub fn progress(&self, step: usize, line: &str) {
         self.with(|told, out| match (step <= told.now || step == AFTER, self.terminal) {
             (false, _) => Ok(()),
@@ -64,7 +64,7 @@ impl Script {
         });
     }
 
-    /// A reader that has gone away (`| head`) ends the demo as Ctrl-C does.
+    /// Runs `tell` with the output locked. A closed pipe (`| head`) stops the demo, like Ctrl-C.
     fn with(&self, tell: impl FnOnce(&mut Told, &mut dyn Write) -> std::io::Result<()>) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         let mut out = std::io::stdout().lock();

@@ -1,5 +1,4 @@
-//! The steps, one function each: do it, wait for what must come, hand the figures to the report.
-//! Not here: their order and titles (demo.rs), the files (files.rs).
+//! The demo steps for cables, power and daemons. Each injects a failure, waits for recovery and reports the outage.
 
 use super::report::{Report, seconds};
 use super::{DEADTIME, PATIENCE};
@@ -8,25 +7,27 @@ use anyhow::{Context, Result};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// A cable that is pulled while another medium is alive, and a move that somebody asked for, need no waiting for a
-/// verdict: half a second is Apache's stop and start on a busy machine, many times over.
+/// The outage limit when no failure detection is needed: a switchover, or a pulled cable while another link is up. It
+/// is several times what Apache needs to stop and start on a busy host.
 const SWIFT: Duration = Duration::from_millis(500);
-/// Nothing happened: less than the client waits for one page, so what a busy machine alone can cause.
+/// The limit for "no outage": one request timeout, which load on the host alone can cause.
 pub(super) const NOTHING: Duration = Duration::from_millis(250);
-/// A node that went silent: its deadtime, and the takeover.
+/// The outage limit when heartbeats stop: deadtime plus the failover.
 pub(super) const SILENT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
-/// A power cut that a cable or the pulse reports: up to 0.7 s of questions, and a cold Apache.
+/// The outage limit for a power failure that the serial link or host probe detects: up to 0.7 s of probes, plus
+/// Apache's start.
 const TOLD: Duration = Duration::from_secs(1);
-/// Cold start: from the moment both have heard each other.
+/// The limit for the first start, measured from when both nodes have received a heartbeat.
 const COLD: Duration = Duration::from_secs(2);
 
+/// Sends text over the serial link in both directions.
 pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
-    let (master, slave) = (&pair.alpha.node, &pair.beta.node);
-    for (here, there) in [(master, slave), (slave, master)] {
-        // exec: this very process reads, and nobody else afterwards.
+    let (home, standby) = (&pair.alpha.node, &pair.beta.node);
+    for (here, there) in [(home, standby), (standby, home)] {
+        // Use `exec`, so that killing this process leaves no reader on the port.
         let reader = here.spawn("cat", &["sh", "-c", "exec cat < /dev/ttyS0"])?;
         there.sh("echo test > /dev/ttyS0")?.ok("echo test > /dev/ttyS0")?;
-        let what = format!("the word from {} at {}", there.name(), here.name());
+        let what = format!("serial data from {} on {}", there.name(), here.name());
         let arrived = report.wait(pair.stop(), &what, PATIENCE, || {
             let text = std::fs::read_to_string(reader.log())?;
             Ok(text.ends_with('\n').then_some(text))
@@ -40,6 +41,7 @@ pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
+/// Starts both daemons, and measures the time to the first response.
 pub fn start(pair: &mut Pair, report: &mut Report) -> Result<()> {
     let from = Instant::now();
     pair.alpha.start()?;
@@ -48,23 +50,23 @@ pub fn start(pair: &mut Pair, report: &mut Report) -> Result<()> {
     let page = pair.page_of(report, pair.alpha.name(), from)?;
     let after = page.saturating_duration_since(heard);
     report.say(&format!(
-        "  The page came {} after the first start, {} after both had heard each other.",
+        "  The first response came {} after startup, {} after the nodes made contact.",
         seconds(page - from),
         seconds(after)
     ));
     pair.home(report)?;
-    report.measured("start to page, from hearing each other", after, pair.two_since(from)?, COLD);
+    report.measured("startup, from first contact to first response", after, pair.two_since(from)?, COLD);
     Ok(())
 }
 
-/// The moment at which the later of the two had heard the other.
+/// Waits until each node has received a heartbeat from the other, and returns the later of the two times.
 fn both_heard(pair: &Pair, report: &Report) -> Result<Instant> {
-    let [master, slave] = pair.both();
+    let [home, standby] = pair.both();
     let mut heard: [Option<Instant>; 2] = [None, None];
-    report.wait(pair.stop(), "both nodes to hear each other", PATIENCE, || {
-        master.alive()?;
-        slave.alive()?;
-        for (slot, member, other) in [(0, master, slave.name()), (1, slave, master.name())] {
+    report.wait(pair.stop(), "the nodes to exchange heartbeats", PATIENCE, || {
+        home.alive()?;
+        standby.alive()?;
+        for (slot, member, other) in [(0, home, standby.name()), (1, standby, home.name())] {
             let Some(slot) = heard.get_mut(slot).filter(|slot| slot.is_none()) else { continue };
             *slot = member.last_beat(other)?.and_then(|age| Instant::now().checked_sub(age));
         }
@@ -75,111 +77,117 @@ fn both_heard(pair: &Pair, report: &Report) -> Result<Instant> {
     })
 }
 
+/// Checks that only the active node has Apache and the address.
 pub fn absent(pair: &mut Pair, report: &mut Report) -> Result<()> {
-    report.checked("Apache runs on the master", pair.alpha.runs_apache()?);
-    report.checked("Apache does not run on the slave", !pair.beta.runs_apache()?);
-    report.checked("the address is on the master alone", pair.holders.now()? == [pair.alpha.name()]);
+    report.checked("Apache runs on the active node", pair.alpha.runs_apache()?);
+    report.checked("Apache does not run on the standby", !pair.beta.runs_apache()?);
+    report.checked("only the active node has the service address", pair.holders.now()? == [pair.alpha.name()]);
     Ok(())
 }
 
+/// Checks that the active node serves requests reliably.
 pub fn page(pair: &mut Pair, report: &mut Report) -> Result<()> {
     let from = Instant::now();
     pair.steady(report, pair.alpha.name(), 200)?;
     let failed = pair.prober.look(|seen| seen.failed(from, Instant::now()));
-    report.checked("200 requests in a row show nico.test.local", failed == 0);
+    report.checked("200 requests in a row are served by nico.test.local", failed == 0);
     Ok(())
 }
 
+/// Unplugs and reconnects the active node's network cable.
 pub fn cable(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let pulled = pair.alpha.node.unplug()?;
-    to_slave(pair, report, pulled, "RJ45 of the master pulled, serial alive", SWIFT)?;
+    to_slave(pair, report, pulled, "network cable unplugged, serial link up", SWIFT)?;
 
     let plugged = pair.alpha.node.plug()?;
     let back = pair.page_of(report, pair.alpha.name(), plugged)?;
     let gap = pair.moved(plugged, pair.alpha.name())?;
     pair.home(report)?;
     let two = pair.two_since(plugged)?;
-    // Up to the last page of the slave this is about the plug alone; what follows is the way home.
+    // Measure the reconnection only up to the standby's last response; the gap after it is the failback.
     let plug = pair.prober.look(|seen| seen.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
-    report.measured("plugged back: the slave serves on", plug.length, two, NOTHING);
-    report.measured("failback to the master (auto_failback on)", gap, two, SWIFT);
+    report.measured("cable reconnected, service continues", plug.length, two, NOTHING);
+    report.measured("failback to the home node (auto_failback on)", gap, two, SWIFT);
     Ok(())
 }
 
+/// Cuts and restores the active node's power, with the serial link connected.
 pub fn power(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
-    let what = "the null-modem to report the power of the master";
+    let what = "the serial link to report the active node's power state";
     report
         .wait(pair.stop(), what, PATIENCE, || Ok((Status::of(&pair.beta.node)?.power() == Some("on")).then_some(())))?;
-    report.say(
-        "  The null-modem has a signal that falls with the power of the master, and stays while it is busy or hangs.",
-    );
-    report.say("  So the slave asks at once whether anything of it answers, and does not wait for deadtime (10 s).");
+    report.say("  The serial link's carrier signal drops when the peer loses power, but not when it is busy or hangs.");
+    report.say("  The standby then probes the peer immediately, instead of waiting for deadtime (10 s).");
     let cut = pair.alpha.node.power_cut()?;
-    to_slave(pair, report, cut, "power cut of the master, told by the null-modem", TOLD)?;
+    to_slave(pair, report, cut, "power failure, with a serial link", TOLD)?;
 
-    report.say("  The master is switched on again and starts its daemon.");
+    report.say("  The home node boots and starts its daemon.");
     let on = Instant::now();
     pair.alpha.node.power_on()?;
     pair.alpha.start()?;
-    to_master(pair, report, on, "return of the master with failback")
+    to_master(pair, report, on, "failback after the reboot")
 }
 
+/// Cuts the active node's power, which only the host probe can detect early.
 pub fn pulse(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     pair.cable.cut();
     pair.steady(report, pair.alpha.name(), 200)?;
-    let line = report.wait(pair.stop(), "the slave to take the pulse of the master", PATIENCE, || {
-        let status = pair.beta.node.run(&["systole", "status"])?.out;
-        Ok(status.lines().find(|line| line.contains("pulse by")).map(|line| line.trim().to_owned()))
+    report.wait(pair.stop(), "the active node to answer the standby's pings", PATIENCE, || {
+        let peer = Status::of(&pair.beta.node)?.node(pair.alpha.name());
+        Ok(peer.silence.and_then(|silence| silence.host_probe?.answers))
     })?;
-    report.say("  The slave pings the master five times a second. A kernel answers however busy its programs are:");
-    report.quote(&line);
+    report.say(
+        "  The standby pings the active node five times a second. A running kernel replies even under heavy load.",
+    );
     let cut = pair.alpha.node.power_cut()?;
-    to_slave(pair, report, cut, "power cut of the master, no null-modem", TOLD)
+    to_slave(pair, report, cut, "power failure, without a serial link", TOLD)
 }
 
+/// Kills and restarts the active daemon.
 pub fn kill(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let daemon = pair.alpha.alive()?;
     let killed = Instant::now();
     daemon.signal(Signal::KILL)?;
     let name = pair.alpha.name();
-    report.wait(pair.stop(), "the master to let go of address and Apache", PATIENCE, || {
+    report.wait(pair.stop(), "the node to release the service address and stop Apache", PATIENCE, || {
         let gone = !pair.holders.now()?.iter().any(|holder| holder == name) && !pair.alpha.runs_apache()?;
         Ok(gone.then_some(()))
     })?;
     let cleaned = killed.elapsed();
-    report.say(&format!("  Address and Apache were gone from the master after {}.", seconds(cleaned)));
-    report.checked("what the killed daemon ran is gone from the master before the peer may act", cleaned < DEADTIME);
-    to_slave(pair, report, killed, "daemon of the master killed (deadtime 10 s)", SILENT)?;
+    report.say(&format!("  The node released the service address and stopped Apache after {}.", seconds(cleaned)));
+    report.checked("the killed daemon's services stop before deadtime", cleaned < DEADTIME);
+    to_slave(pair, report, killed, "daemon killed (deadtime 10 s)", SILENT)?;
 
-    report.say("  The daemon of the master is started again.");
+    report.say("  The daemon is restarted.");
     let again = Instant::now();
     pair.alpha.start()?;
-    to_master(pair, report, again, "return of the daemon with failback")
+    to_master(pair, report, again, "failback after the daemon restarts")
 }
 
+/// Shuts down both daemons, and replays their recordings.
 pub fn stop(pair: &mut Pair, report: &mut Report) -> Result<()> {
     pair.home(report)?;
     let asked = Instant::now();
     pair.alpha.alive()?.signal(Signal::TERM)?;
-    to_slave(pair, report, asked, "clean stop of the master, no waiting for deadtime", SWIFT)?;
+    to_slave(pair, report, asked, "clean shutdown, without waiting for deadtime", SWIFT)?;
     ended(&mut pair.alpha, report)?;
 
     pair.beta.alive()?.signal(Signal::TERM)?;
     ended(&mut pair.beta, report)?;
-    report.checked("nobody holds the address any more", pair.holders.now()?.is_empty());
+    report.checked("the service address is released on both nodes", pair.holders.now()?.is_empty());
     let same = replays(&pair.alpha, report)? & replays(&pair.beta, report)?;
     report.checked("the recordings of both nodes replay to the same decisions", same);
     Ok(())
 }
 
-/// Plays every recording of a node again. False when there is none, or one decides otherwise.
+/// Replays all of a node's recordings. Returns false if there are none, or if any decision differs.
 fn replays(member: &Member, report: &Report) -> Result<bool> {
     const DIRECTORY: &str = "/var/lib/heartbeat/recordings";
-    let found = std::fs::read_dir(member.node.disk(DIRECTORY)).context("there is no recording")?;
+    let found = std::fs::read_dir(member.node.disk(DIRECTORY)).context("cannot list the recordings")?;
     let mut names = found.map(|entry| Ok(entry?.file_name())).collect::<Result<Vec<_>>>()?;
     names.sort();
     report.say(&format!("  systole replay, on {}:", member.name()));
@@ -193,18 +201,22 @@ fn replays(member: &Member, report: &Report) -> Result<bool> {
     Ok(same)
 }
 
-/// Waits until it has ended, and looks at what it left.
+/// Waits for the daemon to exit, and checks that it left no processes.
 fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
     let mut daemon = member.daemon.take().context("no daemon to wait for")?;
     let status = daemon.wait(PATIENCE)?;
-    let status = status.with_context(|| format!("the daemon on {} did not end", member.name()))?;
+    let status = status.with_context(|| format!("the daemon on {} did not exit", member.name()))?;
     let first = member.node.pid()?;
     let left = member.node.processes()?.into_iter().filter(|p| p.pid != first && !p.zombie);
     let left: Vec<String> = left.map(|p| p.name).collect();
     if !left.is_empty() || !status.success() {
-        report.say(&format!("  {} ended with {status}; still running there: {}", member.name(), left.join(", ")));
+        report.say(&format!(
+            "  The daemon on {} ended with {status}; processes still running: {}",
+            member.name(),
+            left.join(", ")
+        ));
     }
-    let what = format!("the daemon on {} ended well and left no process", member.name());
+    let what = format!("the daemon on {} exited cleanly, leaving no processes", member.name());
     report.checked(&what, left.is_empty() && status.success());
     Ok(())
 }
@@ -217,7 +229,7 @@ pub(super) fn to_master(pair: &Pair, report: &mut Report, from: Instant, what: &
     arrived(pair, report, from, pair.alpha.name(), what, SWIFT)
 }
 
-/// Waits until the page has moved to `who` and stays there, and reports the outage of the move.
+/// Waits until `who` serves steadily, and reports the outage.
 fn arrived(pair: &Pair, report: &mut Report, from: Instant, who: &str, what: &str, bound: Duration) -> Result<()> {
     pair.page_of(report, who, from)?;
     pair.steady(report, who, 100)?;

@@ -1,4 +1,4 @@
-//! Tests of `holders`; what it promises, seen from outside.
+//! Unit tests for `holders`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -14,7 +14,7 @@ fn only_time_with_two_counts_and_only_between_the_moments() {
     let events = [
         at(start, 0, "a", true),
         at(start, 100, "b", true),
-        // A refreshed lifetime tells of the address again; it is still one holder.
+        // A lifetime refresh repeats the event, and must not count as another machine.
         at(start, 150, "b", true),
         at(start, 300, "a", false),
         at(start, 500, "a", true),

@@ -1,4 +1,4 @@
-//! Tests of `netlink`; what it promises, seen from outside.
+//! Unit tests for `netlink`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -35,5 +35,5 @@ fn anything_cut_short_is_passed_over() {
     for end in 0..whole.len() {
         assert_eq!(parse(&whole[..end], Instant::now()), [], "cut at {end}");
     }
-    assert_eq!(parse(&[0; 64], Instant::now()), [], "a length of zero does not turn in circles");
+    assert_eq!(parse(&[0; 64], Instant::now()), [], "a zero length must not cause an endless loop");
 }

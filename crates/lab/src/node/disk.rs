@@ -1,5 +1,4 @@
-//! A machine's disk: /etc and /var, made from what the host's Debian has, with a page of its own.
-//! Not here: how it becomes the machine's root (init.sh).
+//! Creates a machine's /etc and /var from the host's files, with a web page that shows its name.
 
 use anyhow::{Context, Result, bail};
 use std::fs::{create_dir, create_dir_all, set_permissions, write};
@@ -7,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-/// What programs need of /etc. A list, and not a copy of everything: the host's secrets stay where they are.
+/// The entries of /etc to copy. An explicit list keeps the host's secrets out of the lab.
 const ETC: &[&str] = &[
     "alternatives",
     "apache2",
@@ -45,9 +44,9 @@ const VAR: &[&str] = &[
 /// Makes `base/disk/{etc,var}` and the empty `base/root`.
 pub fn format(base: &Path, name: &str) -> Result<()> {
     if name.is_empty() || name.contains('/') || name.starts_with('.') {
-        bail!("{name:?} is no host name");
+        bail!("invalid host name {name:?}");
     }
-    create_dir(base).context("is the name taken?")?;
+    create_dir(base).context("cannot create the machine's directory; is the name already in use?")?;
     create_dir(base.join("root"))?;
     let (etc, var) = (base.join("disk/etc"), base.join("disk/var"));
     create_dir_all(&etc)?;
@@ -66,19 +65,19 @@ pub fn format(base: &Path, name: &str) -> Result<()> {
     Ok(())
 }
 
-/// "A page with nothing on it but the machine's name", as the tutorial has it.
+/// Returns a web page that shows only the machine's name.
 fn page(name: &str) -> String {
     format!("<!DOCTYPE html>\n<html><head><title>{name}</title></head><body><h1>{name}</h1></body></html>\n")
 }
 
-/// With links, owners and modes as they are; what the host does not have, the machine does not have.
+/// Copies the entries that exist, preserving links, owners and modes.
 fn copy(from: &Path, entries: &[&str], to: &Path) -> Result<()> {
     let there = entries.iter().filter(|entry| from.join(entry).symlink_metadata().is_ok());
     let mut copy = Command::new("cp");
     copy.current_dir(from).args(["-a", "--parents"]).args(there).arg(to);
     let done = copy.output().context("cannot start cp")?;
     if !done.status.success() {
-        bail!("cp of {}: {}", from.display(), String::from_utf8_lossy(&done.stderr).trim());
+        bail!("cannot copy from {}: {}", from.display(), String::from_utf8_lossy(&done.stderr).trim());
     }
     Ok(())
 }

@@ -18,8 +18,8 @@ done
 mkdir "$root/etc" "$root/var" "$root/proc" "$root/sys" "$root/dev" "$root/run" "$root/root" "$root/home" "$root/old"
 mkdir -m 1777 "$root/tmp"
 mkdir -p "$root/run/lock" "$root/opt/systole/bin"
-# The first look into a new directory writes when that was, and waits for all that this host is writing, a build for example; a server
-# that has run for a while writes it once a day.
+# Use noatime: the first read of a new directory would update its access time, and that write can block behind other disk
+# activity, such as a build. A long-running server updates it only once a day.
 for directory in etc var; do
     mount --bind "$disk/$directory" "$root/$directory"
     mount -o remount,bind,noatime "$root/$directory"

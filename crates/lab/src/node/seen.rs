@@ -1,5 +1,4 @@
-//! What runs on a machine, as /proc of the host tells.
-//! Not here: starting or ending any of it.
+//! Lists a machine's processes from the host's /proc.
 
 use crate::namespace::Namespace;
 use anyhow::Result;
@@ -14,16 +13,18 @@ pub struct Seen {
     pub name: String,
     /// Its command line; empty for a zombie.
     pub line: String,
-    /// Ended, but nobody has collected it.
+    /// The process has exited, but has not been reaped.
     pub zombie: bool,
 }
 
 impl Seen {
-    /// A process of the server. Not the daemon's preflight check `apache2 -t`, whose command line is empty as it begins and ends.
+    /// Returns whether this is an Apache server process. Excludes the preflight check `apache2 -t`, whose command line
+    /// is briefly empty as it starts and exits.
     pub fn is_apache(&self) -> bool {
         self.name == "apache2" && !self.line.is_empty() && !self.line.ends_with(" -t")
     }
 
+    /// Returns whether this is the hands process.
     pub fn is_hands(&self) -> bool {
         self.line.ends_with(" hands")
     }
@@ -35,7 +36,7 @@ pub fn inside(machine: &Namespace) -> Result<Vec<Seen>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc")?.flatten() {
         let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-        // A process may end between any two of these lines; then it is not there.
+        // Skip a process that exits while it is being read.
         let here = std::fs::read_link(entry.path().join("ns/pid")).is_ok_and(|namespace| namespace == wanted);
         if let Some(seen) = here.then(|| look(pid, &entry.path())).flatten() {
             found.push(seen);

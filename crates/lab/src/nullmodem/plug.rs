@@ -1,5 +1,4 @@
 //! One plug of a null-modem cable: a pseudo terminal that hangs up as a real port does when the far machine loses its power.
-//! Not here: the bytes between the two.
 
 use anyhow::{Context, Result};
 use rustix::fd::OwnedFd;
@@ -36,32 +35,32 @@ impl SerialEnd {
         &self.port.path
     }
 
-    /// A machine without power neither sends nor hears, and forgets what it had not read.
+    /// Sets the machine's power state and discards unread data. Without power, it neither sends nor receives.
     pub fn set_power(&self, on: bool) {
         self.port.powered.store(on, Ordering::SeqCst);
-        // Fails only without a terminal, which this is.
+        // `tcflush` cannot fail on a terminal.
         let _ = tcflush(&*self.port.line.lock().unwrap_or_else(PoisonError::into_inner), QueueSelector::IOFlush);
     }
 
-    /// The signal by which the far machine knows that this one has power falls, as with the power itself: after
-    /// [`SerialEnd::set_power`], when nothing of this machine can be heard any more on other cables either.
+    /// Drops the peer's carrier signal (DCD). Call this after [`SerialEnd::set_power`], once the machine's other links
+    /// are cut too.
     pub fn drop_signal(&self) {
         self.far.lose_carrier();
     }
 }
 
 impl Port {
-    /// The master that belongs to it, too.
+    /// Opens a pseudo terminal, and returns its master with the port.
     pub(super) fn new() -> Result<(OwnedFd, Arc<Port>)> {
         let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)
-            .context("no pseudo terminal for the serial line")?;
+            .context("cannot open a pseudo terminal for the serial link")?;
         rustix::io::ioctl_fionbio(&master, true)?;
         grantpt(&master)?;
         unlockpt(&master)?;
         let name = ptsname(&master, Vec::new())?;
         let path = PathBuf::from(std::ffi::OsStr::from_bytes(name.as_bytes()));
-        // Tried here, so that no fault is missed for the want of a right later.
-        lose_carrier(&open(&path)?).context("a pseudo terminal cannot be hung up, which needs CAP_SYS_ADMIN")?;
+        // Test the hangup now, so that a missing capability cannot silently suppress a later fault.
+        lose_carrier(&open(&path)?).context("cannot hang up a pseudo terminal (CAP_SYS_ADMIN is required)")?;
         let line = Mutex::new(open_raw(&path)?);
         Ok((master, Arc::new(Port { path, line, powered: AtomicBool::new(true) })))
     }
@@ -70,10 +69,10 @@ impl Port {
         self.powered.load(Ordering::SeqCst)
     }
 
-    /// A program that has it open and listens to the signal sees a hang-up; the port is there again at once.
+    /// Hangs up any program that monitors the carrier. The port can be reopened immediately.
     pub(super) fn lose_carrier(&self) {
         let mut line = self.line.lock().unwrap_or_else(PoisonError::into_inner);
-        // Both have worked before, on this very line.
+        // Both calls already succeeded on this port in `new`, so errors are ignored.
         if lose_carrier(&*line).unwrap_or(false)
             && let Ok(again) = open_raw(&self.path)
         {
@@ -87,7 +86,7 @@ fn open(path: &Path) -> Result<OwnedFd> {
     rustix::fs::open(path, flags, rustix::fs::Mode::empty()).with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Until its user says otherwise, signals mean nothing on a real port either.
+/// Opens the port in raw mode with `CLOCAL`, because real ports also ignore modem signals by default.
 fn open_raw(path: &Path) -> Result<OwnedFd> {
     let line = open(path)?;
     let mut settings = tcgetattr(&line)?;

@@ -1,5 +1,4 @@
-//! What counts as a complaint of the original.
-//! Not here: the running daemon (the tests of the program meet it).
+//! Tests for filtering Heartbeat's log.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::Original;

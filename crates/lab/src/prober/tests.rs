@@ -1,4 +1,4 @@
-//! Tests of `prober`; what it promises, seen from outside.
+//! Unit tests for `prober`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

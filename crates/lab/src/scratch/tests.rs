@@ -1,4 +1,4 @@
-//! Tests of `scratch`; what it promises, seen from outside.
+//! Unit tests for `scratch`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

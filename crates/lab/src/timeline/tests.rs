@@ -1,4 +1,4 @@
-//! Tests of `timeline`; what it promises, seen from outside.
+//! Unit tests for `timeline`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -22,15 +22,15 @@ fn a_gap_runs_from_good_page_to_good_page() {
     let seen = timeline(start, &[(10, A), (20, A), (25, None), (90, None), (120, B), (125, B)]);
     let gap = seen.longest_gap(ms(0), ms(126));
     assert_eq!(gap, Gap { length: Duration::from_millis(100), before: Some("a".into()), after: Some("b".into()) });
-    // Began before the first moment: counts in full.
+    // A gap that started before the interval counts in full.
     assert_eq!(seen.longest_gap(ms(50), ms(126)).length, Duration::from_millis(100));
-    // Lasts at the end: counts up to it.
+    // A gap that is still open counts up to the end of the interval.
     assert_eq!(
         seen.longest_gap(ms(0), ms(80)),
         Gap { length: Duration::from_millis(60), before: Some("a".into()), after: None }
     );
     assert_eq!(seen.longest_gap(ms(121), ms(126)).length, Duration::from_millis(5));
-    // What an earlier fault has left is not the healing's.
+    // An outage from an earlier fault must not be attributed to the recovery.
     assert_eq!(seen.longest_gap_after(ms(100), ms(126)).length, Duration::from_millis(20));
     assert_eq!(seen.failed(ms(0), ms(126)), 2);
 }

@@ -75,7 +75,7 @@ fn a_port_whose_user_listens_to_the_signal_hangs_up_with_the_far_machine_and_is_
     end.set_power(true);
     far.write(b"again").unwrap();
     heard(&mut near, b"again");
-    // It is not trusted yet, so a pulled cable hangs up the other one alone.
+    // The reopened port does not trust its carrier yet, so unplugging hangs up only the far end.
     cable.cut();
     hung_up(far);
     assert_eq!(near.read(&mut [0; 9]).unwrap(), None);

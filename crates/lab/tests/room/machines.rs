@@ -1,5 +1,5 @@
-//! Machines behave as machines: names, disks, power, plugs; and what the client and the kernel say about them is true.
-//! Real Apache, address moved by hand; no Systole here.
+//! Tests the lab's machines, power, cables and measurements. They use Apache and move the address with `ip`, without
+//! Systole.
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -23,13 +23,13 @@ fn done(node: &Node, line: &str) -> String {
     node.sh(line).unwrap().ok(line).unwrap().out
 }
 
-/// The address comes up and is announced, as a request to the client that carries it as the sender.
+/// Adds the service address, and announces it with an ARP request to the client.
 fn take(node: &Node) {
     done(node, "ip address add 192.168.1.236/24 dev eth0 label eth0:0 && ip neighbour flush dev eth0");
     reach(node, "192.168.1.100", Some("192.168.1.236"));
 }
 
-/// Does the other one answer to ARP? A datagram nobody wants makes the kernel ask.
+/// Returns whether `other` answers ARP. A datagram to the discard port triggers the request.
 fn reach(node: &Node, other: &str, from: Option<&str>) -> bool {
     let bind = from.map(|from| format!("src {from}")).unwrap_or_default();
     done(node, &format!("ip route replace {other}/32 dev eth0 {bind} && echo x >/dev/udp/{other}/9"));
@@ -46,7 +46,7 @@ fn release(node: &Node) {
     done(node, "ip address delete 192.168.1.236/24 dev eth0");
 }
 
-/// Client and prober have seen `count` good pages in a row.
+/// Waits for `count` consecutive successful responses from `who`.
 fn steady(pair: &Pair, prober: &Prober, who: &str, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} pages of {who}"), || prober.look(|seen| seen.steady(from, who, count)));
@@ -72,7 +72,7 @@ fn a_machine_has_its_own_name_disk_card_and_processes() {
     done(first, "test -d /proc/1 && test $(ls -d /proc/[0-9]* | wc -l) -lt 10 && test -d /sys/class/net/eth0");
 
     let mut process = first.spawn("sleeper", &["sleep", "1000"]).unwrap();
-    // It enters the machine first, and then becomes what it is to run.
+    // The process shows as `sleep` only after nsenter has executed it.
     wait(&pair, "sleep on the first machine", || {
         let seen = first.processes().unwrap();
         seen.iter().any(|p| p.pid == process.pid() && p.name == "sleep")
@@ -108,7 +108,7 @@ fn the_serial_test_of_the_tutorial() {
         done(from, "echo test >/dev/ttyS0");
         wait(&pair, "the word", || std::fs::read_to_string(reader.log()).unwrap().ends_with("test\n"));
     }
-    // Counted after it is handed over.
+    // Bytes are counted only after delivery.
     wait(&pair, "all bytes counted", || pair.cable.taken() >= 10);
     assert_eq!(pair.cable.carried(), 10, "no echo");
 }
@@ -120,14 +120,14 @@ fn a_pulled_plug_drops_the_carrier_and_a_silent_port_does_not() {
     wait(&pair, "carrier", || carrier(&pair.alpha));
     pair.alpha.unplug().unwrap();
     wait(&pair, "no carrier", || !carrier(&pair.alpha));
-    assert!(carrier(&pair.beta), "the other one keeps its light");
+    assert!(carrier(&pair.beta), "the peer keeps its carrier");
     pair.alpha.plug().unwrap();
     wait(&pair, "carrier again", || carrier(&pair.alpha));
     let answers = |pair: &Pair| reach(&pair.beta, "192.168.1.1", None);
     wait(&pair, "an answer", || answers(&pair));
     pair.alpha.silence(true).unwrap();
     assert!(!answers(&pair));
-    assert!(carrier(&pair.alpha), "its light is on");
+    assert!(carrier(&pair.alpha), "the carrier stays up");
     pair.alpha.silence(false).unwrap();
     wait(&pair, "an answer again", || answers(&pair));
     assert!(carrier(&pair.alpha));
@@ -147,8 +147,8 @@ fn the_client_measures_an_outage_of_known_length() {
     steady(&pair, &prober, "nico.test.local", 20);
     assert_eq!(pair.holders.now().unwrap(), ["nico.test.local"]);
 
-    // Silent from before `begin` to after `end`: the gap is at least what lies between, and no more than around it.
-    // A page that was on its way may be recorded after the silence began, so `begin` follows the first failures.
+    // Traffic is dropped from before `begin` until after `end`, which bounds the gap. A response in flight may be
+    // recorded after the drop has started, so `begin` is taken after the first failures.
     let before = Instant::now();
     first.silence(true).unwrap();
     failing(&pair, &prober, 2);
@@ -162,15 +162,15 @@ fn the_client_measures_an_outage_of_known_length() {
     assert!(gap.length >= end - begin && gap.length <= after - serving, "{gap:?}");
     assert_eq!((gap.before.as_deref(), gap.after.as_deref()), (Some("nico.test.local"), Some("nico.test.local")));
 
-    // A move by hand, with both holding in between.
+    // Move the address manually, with an overlap.
     let from = Instant::now();
     take(second);
-    wait(&pair, "two holders", || pair.holders.now().unwrap().len() == 2);
+    wait(&pair, "the address on both nodes", || pair.holders.now().unwrap().len() == 2);
     let both = Instant::now();
     std::thread::sleep(Duration::from_millis(100));
     let still = Instant::now();
     release(first);
-    wait(&pair, "one holder", || pair.holders.now().unwrap() == ["dracofeu"]);
+    wait(&pair, "the address on one node", || pair.holders.now().unwrap() == ["dracofeu"]);
     steady(&pair, &prober, "dracofeu", 20);
     let now = Instant::now();
     let two = pair.holders.two_at_once(from, now).unwrap();
@@ -221,7 +221,7 @@ fn a_stranger_hears_and_reaches_every_machine() {
     wait(&pair, "the broadcast", || ears.iter().all(|ear| said(ear) == [b"to all"]));
     stranger.say(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
     wait(&pair, "both", || said(&ears[0]) == [b"to all"] && said(&ears[1]) == [b"to all", b"to one"]);
-    // And a machine that speaks to everybody is heard by the stranger.
+    // The rogue host also receives a machine's broadcast.
     let shout = "socket S, PF_INET, SOCK_DGRAM, 0; setsockopt S, SOL_SOCKET, SO_BROADCAST, 1; \
                  send S, q(beat), 0, sockaddr_in 694, inet_aton q(192.168.1.255)";
     done(&pair.alpha, &format!("perl -MSocket -e '{shout}'"));

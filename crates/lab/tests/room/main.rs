@@ -1,4 +1,4 @@
-//! The laboratory itself: what its machines are, and that nothing is left of them. One program, so that it is linked once.
+//! Tests of the lab's machines and cleanup. They form one executable, so that it is linked only once.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cable;

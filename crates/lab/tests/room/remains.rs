@@ -107,7 +107,7 @@ fn sigkill_leaves_a_directory_that_the_next_lab_removes() {
     let tmp = tempdir();
     let mut holder = hold(&tmp);
     holder.signal(Signal::KILL);
-    // Nobody was left to wait for the kernel, so this is not over at the moment of exit.
+    // The killed lab could not wait for its processes, so they may still be exiting.
     let end = Instant::now() + Duration::from_secs(60);
     while !holder.remains().is_empty() && Instant::now() < end {
         std::thread::sleep(Duration::from_millis(5));
