@@ -1,6 +1,6 @@
 #!/bin/sh
-# Runs one built fuzz target and prints one line of figures: one.sh SECONDS TARGET PROGRAMS WORK. What it learned stays
-# in WORK/corpus for the next run, what it found in WORK/finds.
+# Runs one built fuzz target and prints one line of figures: one.sh SECONDS TARGET PROGRAMS WORK. The corpus is kept
+# in WORK/corpus for the next run, and failing inputs in WORK/finds.
 set -eu
 seconds=$1 target=$2 program=$3/$2 work=$4
 
@@ -13,10 +13,10 @@ netstring) set -- "$@" ../crates/wire/tests/vectors/frames -dict=dictionaries/wi
 text | sealed | serial) set -- "$@" -dict=dictionaries/wire ;;
 ha_cf | haresources | authkeys) set -- "$@" -dict=dictionaries/files ;;
 bridge | control) set -- "$@" -dict=dictionaries/json ;;
-core) set -- "$@" -len_control=0 ;; # long lives from the start
+core) set -- "$@" -len_control=0 ;; # long inputs from the start
 esac
 
-# A panic, an input that takes twenty seconds, and a process beyond 1 GB are finds.
+# A panic, an input that takes twenty seconds, and a process beyond 1 GB count as failures.
 verdict=fine
 "$program" "$learned" "$@" -max_total_time="$seconds" -timeout=20 -rss_limit_mb=1024 -max_len=8192 \
     -print_final_stats=1 -artifact_prefix="$finds/$target-" >"$log" 2>&1 || verdict=FOUND

@@ -1,6 +1,5 @@
-//! The core under arbitrary inputs: the bytes choose a cluster, then one input after the other and the time between.
-//! Inputs need not make sense together; what the core does about them must. Here is the driver, which behaves as heart
-//! does; not the choice of inputs (core/inputs.rs), nor what is checked (core/watch.rs).
+//! Fuzzes the core. The bytes select a cluster, a sequence of inputs and the time between them. The inputs may be
+//! inconsistent, but the outputs must be valid. This module drives the core as the heart process does.
 
 mod copies;
 mod inputs;
@@ -10,58 +9,59 @@ mod watch;
 use arbitrary::{Result, Unstructured};
 use std::time::Duration;
 use systole_core::{Answer, Ask, AskId, Cluster, Input, Moment, Output};
-use watch::Watch;
+use watch::OutputChecker;
 
-/// Steps of one run: enough to be born, to quarrel and to leave.
+/// The maximum number of steps per run: enough for startup, conflicts and shutdown.
 const STEPS_MAX: usize = 400;
-/// Outputs of one input: all that may be asked for again, answered and told at once, and some.
+/// The maximum outputs for one input: all possible retransmissions, responses and events, plus a margin.
 const OUTPUTS_MAX: usize = 2000;
-/// Turns at one moment; heart would spin.
+/// The maximum wakeups without time advancing. More would make the heart process spin.
 const TURNS_AT_ONCE: u32 = 8;
-/// What a node of three groups keeps, written out: mostly the 500 newest messages, and frames of lives not yet believed.
+/// The limit on the `Debug` size of a node's state, which is mostly its last 500 messages and frames from unverified
+/// incarnations.
 const WRITTEN_MAX: usize = 4 << 20;
-/// Beats of one stretch of time: more than any dead time has.
+/// The maximum heartbeats in one time step, enough to exceed any deadtime.
 const BEATS_MAX: u64 = 40;
-/// Longer than any question may stay without an answer.
-const PATIENCE_MS: u64 = 181_000;
+/// A time longer than any request may stay unanswered.
+const REQUEST_TIMEOUT_MS: u64 = 181_000;
 
-/// One life of a node.
+/// Runs one incarnation of a node.
 pub fn core(data: &[u8]) {
-    // Bytes that run out are read as zeros, so this always comes to an end.
+    // Exhausted input reads as zeros, so this always terminates.
     let _ = play(&mut Unstructured::new(data));
 }
 
 fn play(bytes: &mut Unstructured<'_>) -> Result<()> {
     let (cluster, keepalive_ms) = scene::node(bytes)?;
-    let mut life = Life::new(cluster);
+    let mut driver = CoreDriver::new(cluster);
     for _ in 0..STEPS_MAX {
-        if bytes.is_empty() || life.watch.ended {
+        if bytes.is_empty() || driver.watch.ended {
             break;
         }
         if bytes.ratio(1, 3)? {
             let ms = *bytes.choose(&[0, 1, 10, 50, 100, 200, 250, 500, 1_000, 2_000, 10_000, 61_000])?;
-            if bytes.ratio(1, 8)? { life.sleep(ms) } else { life.run(ms.min(BEATS_MAX * keepalive_ms)) }
+            if bytes.ratio(1, 8)? { driver.sleep(ms) } else { driver.run(ms.min(BEATS_MAX * keepalive_ms)) }
         } else {
-            let input = inputs::input(bytes, &life.cluster, &mut life.watch)?;
-            life.take(input);
+            let input = inputs::input(bytes, &driver.cluster, &mut driver.watch)?;
+            driver.take(input);
         }
     }
-    life.finish(keepalive_ms);
+    driver.finish(keepalive_ms);
     Ok(())
 }
 
-struct Life {
+struct CoreDriver {
     cluster: Cluster,
-    watch: Watch,
+    watch: OutputChecker,
     now: Moment,
     wake: Moment,
 }
 
-impl Life {
-    fn new(cluster: Cluster) -> Life {
-        let mut life = Life { cluster, watch: Watch::default(), now: scene::BORN, wake: scene::BORN };
-        life.take(Input::Tick);
-        life
+impl CoreDriver {
+    fn new(cluster: Cluster) -> CoreDriver {
+        let mut driver = CoreDriver { cluster, watch: OutputChecker::default(), now: scene::START, wake: scene::START };
+        driver.take(Input::Tick);
+        driver
     }
 
     fn take(&mut self, input: Input) {
@@ -79,51 +79,52 @@ impl Life {
         panic!("more than {OUTPUTS_MAX} outputs of one input");
     }
 
-    /// As heart runs: awake at every moment that the core asked for.
+    /// Advances time, waking the core whenever it has requested.
     fn run(&mut self, ms: u64) {
         let end = self.now + Duration::from_millis(ms);
         let (mut turns, mut at_once) = (0_u64, 0);
         while self.wake <= end && !self.watch.ended {
             at_once = if self.wake > self.now { 0 } else { at_once + 1 };
-            assert!(at_once <= TURNS_AT_ONCE, "awake again and again at one moment");
+            assert!(at_once <= TURNS_AT_ONCE, "the core keeps waking up without time advancing");
             self.now = self.now.max(self.wake);
             self.take(Input::Tick);
             turns += 1;
-            assert!(turns <= 100 + ms / 4, "awake {turns} times within {ms} ms");
+            assert!(turns <= 100 + ms / 4, "the core woke up {turns} times within {ms} ms");
         }
         self.now = end;
     }
 
-    /// Time passes and nobody looks, as when the machine is suspended.
+    /// Advances time without waking the core, as if the host were suspended.
     fn sleep(&mut self, ms: u64) {
         self.now = self.now + Duration::from_millis(ms);
         self.take(Input::Tick);
     }
 
     fn finish(mut self, keepalive_ms: u64) {
-        assert!(crate::written_len(&self.cluster) <= WRITTEN_MAX, "the node grows");
+        assert!(crate::written_len(&self.cluster) <= WRITTEN_MAX, "the node's state exceeds its size limit");
         if !self.watch.asked.is_empty() && !self.watch.ended {
-            // A question waits for as long as a start or a stop is under way. Ours end with hands, those of a peer with its silence.
+            // A request waits for starts and stops in progress. Local ones end with the hands process, and a peer's
+            // when it is declared dead.
             self.take(Input::HandsDown);
             self.run(BEATS_MAX * keepalive_ms);
-            self.sleep(PATIENCE_MS);
+            self.sleep(REQUEST_TIMEOUT_MS);
             self.run(1_000);
-            assert!(self.watch.asked.is_empty(), "without an answer: {:?}", self.watch.asked);
+            assert!(self.watch.asked.is_empty(), "unanswered requests: {:?}", self.watch.asked);
         }
         if self.watch.ended {
-            assert!(self.watch.asked.is_empty(), "ended without an answer to {:?}", self.watch.asked);
+            assert!(self.watch.asked.is_empty(), "exited with unanswered requests: {:?}", self.watch.asked);
         }
     }
 }
 
-/// A node of two groups that runs one of them, for questions.
+/// Returns a node with two groups, for fuzzing control requests.
 pub(crate) fn small_node() -> Cluster {
     scene::running()
 }
 
-/// What it answers at once, if it does.
+/// Sends a request, and returns the response if it is immediate.
 pub(crate) fn ask(node: &mut Cluster, ask: Ask) -> Option<Answer> {
-    node.handle(scene::BORN, Input::Asked { id: AskId(1), ask });
+    node.handle(scene::START, Input::Asked { id: AskId(1), ask });
     let mut said = None;
     for _ in 0..OUTPUTS_MAX {
         match node.poll() {
@@ -132,5 +133,5 @@ pub(crate) fn ask(node: &mut Cluster, ask: Ask) -> Option<Answer> {
             _ => {}
         }
     }
-    panic!("more than {OUTPUTS_MAX} outputs of one question");
+    panic!("more than {OUTPUTS_MAX} outputs for one request");
 }

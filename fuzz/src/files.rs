@@ -1,6 +1,5 @@
-//! The three files: any bytes in one of them, the other two good. No panic, a configuration or an error, every finding
-//! lies in the text and can be shown, no secret is shown, mending ends.
-//! Not here: what the findings should be (the tests of systole-config).
+//! Fuzzes one configuration file while the other two are valid. Parsing must not panic or reveal a secret, must yield a
+//! configuration or an error, and must give valid positions. Fixing must be idempotent.
 
 #[path = "../../crates/config/tests/common/mod.rs"]
 mod common;
@@ -9,25 +8,25 @@ use crate::render::render;
 use common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, nico, sources};
 use systole_config::{Configuration, Diagnostic, FileKind, Fixed, Reading, Severity, Sources, fix, read};
 
-/// A word for the place of a key; no message of ours holds it.
+/// A marker secret that appears in no message text.
 const SECRET: &str = "S3CR3T";
-/// Two thousand for each file, and what is said of all three.
+/// The limit of 2,000 diagnostics per file, plus a margin for cross-file checks.
 const FINDINGS_MAX: usize = 3 * 2050;
 
-/// ha.cf.
+/// Fuzzes ha.cf.
 pub fn ha_cf(data: &[u8]) {
     check(&sources(data, GOOD_HARESOURCES.as_bytes(), GOOD_AUTHKEYS.as_bytes()));
 }
 
-/// haresources.
+/// Fuzzes haresources.
 pub fn haresources(data: &[u8]) {
     check(&sources(GOOD_HA_CF.as_bytes(), data, GOOD_AUTHKEYS.as_bytes()));
 }
 
-/// authkeys.
+/// Fuzzes authkeys.
 pub fn authkeys(data: &[u8]) {
-    let (reading, mended) = check(&sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), data));
-    assert!(!format!("{reading:?}{mended:?}").contains(SECRET), "a secret is shown");
+    let (reading, fixed) = check(&sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), data));
+    assert!(!format!("{reading:?}{fixed:?}").contains(SECRET), "a secret is shown");
     assert!(!reading.diagnostics.iter().any(|d| render(d).contains(SECRET)), "a secret is shown");
 }
 
@@ -36,20 +35,20 @@ fn check(files: &Sources) -> (Reading, Fixed) {
     let sound = reading.count(Severity::Error) == 0;
     assert_eq!((reading.configuration.is_some(), reading.authkeys.is_some()), (sound, sound));
     assert!(reading.diagnostics.len() <= FINDINGS_MAX, "{} findings", reading.diagnostics.len());
-    // Places are of the text as it is read: in UTF-8, and with the line ends that were meant.
+    // Positions refer to the text after its encoding and line endings are normalised.
     let plain = files.plain();
     reading.diagnostics.iter().for_each(|found| place(&plain, found));
     if let Some(configuration) = &reading.configuration {
         let json = serde_json::to_string(configuration).expect("a configuration is JSON");
-        assert_eq!(serde_json::from_str::<Configuration>(&json).expect("and comes back"), *configuration);
+        assert_eq!(serde_json::from_str::<Configuration>(&json).expect("the JSON round-trips"), *configuration);
     }
     let once = fix(files, &nico());
     let twice = fix(&once.sources, &nico());
-    assert!(twice.files.is_empty() && twice.chmod.is_empty(), "mended twice: {once:?} {twice:?}");
+    assert!(twice.files.is_empty() && twice.chmod.is_empty(), "fixing is not idempotent: {once:?} {twice:?}");
     (reading, once)
 }
 
-/// Lies in its file, and can be shown.
+/// Checks that a diagnostic renders safely and points inside its file.
 fn place(files: &Sources, found: &Diagnostic) {
     let shown = render(found);
     assert!(!shown.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\t')), "{shown:?}");

@@ -1,6 +1,5 @@
-//! Datagrams in netstring form, and frames in text form: nothing panics, nothing unsigned passes, and what passes comes
-//! back from every form as it was. A fuzzer cannot guess digests, so each input is tried once more with a right one.
-//! Not here: streams of bytes (serial).
+//! Fuzzes netstring and text frames. Decoding must not panic or accept unsigned data, and accepted frames must
+//! round-trip through every format. The fuzzer cannot guess digests, so each input is retried with a valid one.
 
 use std::fmt::Write;
 use std::sync::LazyLock;
@@ -9,16 +8,16 @@ use systole_wire::{
     encode_net_bare, encode_text, message,
 };
 
-/// Anybody can sign with crc, also a fuzzer that knows how.
+/// A crc key, which the fuzzer can forge.
 static CRC: LazyLock<Keys> = LazyLock::new(|| keys(Method::Crc, b""));
-/// Nobody can sign with this.
+/// A secret key, which the fuzzer cannot forge.
 static SECRET: LazyLock<Keys> = LazyLock::new(|| keys(Method::Sha1, b"nobody knows this one"));
 
 pub(crate) fn keys(method: Method, secret: &[u8]) -> Keys {
     Keys::new(1, [(1, method, secret.to_vec())]).expect("one good key")
 }
 
-/// One datagram.
+/// Fuzzes one netstring datagram.
 pub fn netstring(data: &[u8]) {
     as_it_came(data, decode_net);
     let body = data.strip_prefix(b"###\n").unwrap_or(data);
@@ -29,7 +28,7 @@ pub fn netstring(data: &[u8]) {
     with_right_digest(decode_net(&signed, &CRC), decode_datagram(&signed, &CRC));
 }
 
-/// One frame between its markers.
+/// Fuzzes one text frame.
 pub fn text(data: &[u8]) {
     as_it_came(data, decode_text);
     let body = data.strip_prefix(b">>>\n").unwrap_or(data);
@@ -51,17 +50,17 @@ fn as_it_came(data: &[u8], decode: fn(&[u8], &Keys) -> Result<Verified<Frame>, R
 }
 
 fn with_right_digest(decoded: Result<Verified<Frame>, Reject>, again: Result<Verified<Frame>, Reject>) {
-    assert_eq!(decoded, again, "the same bytes as any datagram");
+    assert_eq!(decoded, again, "the datagram decoder must agree");
     match decoded {
         Ok(frame) => check(frame),
         Err(reject) => assert!(
             !reject.is_unauthenticated() || matches!(reject, Reject::TooLong),
-            "a right digest is refused: {reject}"
+            "a valid digest was rejected: {reject}"
         ),
     }
 }
 
-/// What passed its digest: the frame comes back from every form, and so does what it says.
+/// Checks that a verified frame and its message both round-trip.
 fn check(frame: Verified<Frame>) {
     forms(&frame);
     let proof = frame.proof();
@@ -89,9 +88,9 @@ fn says(said: Verified<(systole_core::Message, message::Stamp)>, proof: Proof) {
     let (message, stamp) = said.into_inner();
     let frame = match message::encode(&message, &stamp) {
         Ok(frame) => frame,
-        // Fields that nobody knows are left out, and those left may be spelled longer than they came.
+        // Re-encoded fields may be longer than the originals, even though unknown fields are dropped.
         Err(message::EncodeError::Field(FieldError::TooLong)) => return,
-        Err(error) => panic!("what was read cannot be written: {error}: {message:?}"),
+        Err(error) => panic!("cannot encode a decoded message: {error}: {message:?}"),
     };
     let verified = decode_net(&encode_net(&frame, &SECRET), &SECRET).expect("an encoded frame decodes");
     let (message_again, stamp_again) = message::decode(verified).expect("an encoded message is read").into_inner();
@@ -99,7 +98,7 @@ fn says(said: Verified<(systole_core::Message, message::Stamp)>, proof: Proof) {
     assert_eq!(stamp_again.sent_at_s, stamp.sent_at_s);
 }
 
-/// Key 1, crc, as WIRE 4.3 has it; written apart from the program's own.
+/// Computes Heartbeat's crc signature for key 1, independently of the code under test.
 fn signature(data: &[u8]) -> String {
     let mut crc = 0_u32;
     for byte in data {

@@ -1,5 +1,5 @@
-//! What the fuzz targets try: bytes in, and whatever must hold for all bytes checked by assertions.
-//! Not here: libFuzzer, which finds the bytes (targets/), and how it is run (run.sh).
+//! The fuzz harnesses. Each takes arbitrary bytes and asserts the properties that must hold for all inputs. See run.sh
+//! for running them with libFuzzer.
 #![forbid(unsafe_code)]
 
 pub mod core;
@@ -11,7 +11,7 @@ pub mod postgresql;
 pub mod sealed;
 pub mod serial;
 
-// Parts of the program, which is no library, as they are.
+// The systole crate is not a library, so its modules are included by path.
 #[path = "../../crates/systole/src/bridge.rs"]
 pub mod bridge;
 #[path = "../../crates/systole/src/protocol/mod.rs"]
@@ -26,7 +26,7 @@ pub mod time;
 use std::fmt::{self, Write};
 use std::path::Path;
 
-/// The main function of a target: libFuzzer's under `--cfg fuzzing`, else one that tries the files it is given.
+/// Defines a target's entry point: libFuzzer's under `--cfg fuzzing`, otherwise one that replays the given files.
 #[macro_export]
 macro_rules! target {
     ($try:path) => {
@@ -40,10 +40,10 @@ macro_rules! target {
     };
 }
 
-/// Tries a file, or each file of a directory.
+/// Replays a file, or every file in a directory.
 ///
 /// # Errors
-/// Something cannot be read.
+/// A file or directory cannot be read.
 pub fn replay(path: &Path, attempt: fn(&[u8])) -> std::io::Result<()> {
     if path.is_dir() {
         return std::fs::read_dir(path)?.try_for_each(|entry| replay(&entry?.path(), attempt));
@@ -53,7 +53,7 @@ pub fn replay(path: &Path, attempt: fn(&[u8])) -> std::io::Result<()> {
     Ok(())
 }
 
-/// How long a value is when it is written out: what it keeps shows there, so this bounds its memory.
+/// Returns the length of a value's `Debug` output, as a proxy for its memory use.
 pub fn written_len(value: &impl fmt::Debug) -> usize {
     struct Count(usize);
     impl Write for Count {
@@ -68,12 +68,12 @@ pub fn written_len(value: &impl fmt::Debug) -> usize {
     count.0
 }
 
-/// Pieces of arbitrary lengths, the same for the same seed: what a read returns.
+/// Splits bytes into pseudo-random chunks, to simulate short reads. The same seed gives the same chunks.
 pub fn pieces(mut bytes: &[u8], seed: u8) -> impl Iterator<Item = &[u8]> {
     let mut state = u64::from(seed) * 2 + 1;
     std::iter::from_fn(move || {
         state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
-        // Mostly a few bytes, seldom hundreds.
+        // Usually a few bytes, occasionally hundreds.
         let most = [1, 3, 17, 600][(state >> 40) as usize % 4];
         let len = (1 + (state >> 50) as usize % most).min(bytes.len());
         let (piece, rest) = bytes.split_at(len);

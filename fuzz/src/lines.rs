@@ -1,6 +1,5 @@
-//! The two sockets that carry JSON lines: the bridge between heart and hands, and the control socket. Pieces of any
-//! length give the same lines, no line is longer than allowed, every value comes back as it was.
-//! Not here: what the core makes of the values (core, and `control` for questions).
+//! Fuzzes the JSON lines of the bridge and the control socket. Chunking must not affect the result, lines must respect
+//! the length limit, and values must round-trip.
 
 use crate::bridge::{LINE_MAX, ToHands, take_lines};
 use crate::protocol::lines as framing;
@@ -13,7 +12,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use tokio::io::BufReader;
 
-/// The bridge, both ways. The first byte chooses the pieces.
+/// Fuzzes both directions of the bridge. The first byte seeds the chunking.
 pub fn bridge(data: &[u8]) {
     let Some((seed, bytes)) = data.split_first() else { return };
     to_heart(bytes, *seed);
@@ -48,7 +47,7 @@ fn to_heart(bytes: &[u8], seed: u8) {
     }
 }
 
-/// The lines as hands reads them, up to the first failure.
+/// Reads lines as the hands process does, up to the first error.
 fn to_hands(bytes: &[u8], seed: u8, max: usize) -> Vec<Vec<u8>> {
     let mut reader = BufReader::with_capacity(1 + usize::from(seed), bytes);
     let (mut unfinished, mut lines) = (Vec::new(), Vec::new());
@@ -60,7 +59,7 @@ fn to_hands(bytes: &[u8], seed: u8, max: usize) -> Vec<Vec<u8>> {
         match read {
             Poll::Ready(Ok(Some(line))) => lines.push(line),
             Poll::Ready(_) => break,
-            Poll::Pending => panic!("it waits for bytes that are there"),
+            Poll::Pending => panic!("the reader is pending although input is available"),
         }
     }
     assert!(unfinished.len() <= max + 1);
@@ -70,14 +69,14 @@ fn to_hands(bytes: &[u8], seed: u8, max: usize) -> Vec<Vec<u8>> {
     lines
 }
 
-/// The control socket: each line as a question to a node, and as an answer of one.
+/// Fuzzes the control socket, parsing each line both as a request and as a response.
 pub fn control(data: &[u8]) {
     let mut node = core::small_node();
     for line in to_hands(data, 255, REQUEST_MAX) {
         comes_back::<Question>(&line);
         comes_back::<Told>(&line);
         let reply = match understand(&line).map(|question| question.wanted) {
-            // Answered by hands alone.
+            // The hands process answers these without the core.
             Ok(Wanted::Compare(_) | Wanted::Explain(_) | Wanted::Want(_)) => continue,
             Ok(Wanted::Ask(ask)) => match core::ask(&mut node, ask) {
                 Some(answer) => Reply { age_ms: 0, answer },
@@ -88,13 +87,13 @@ pub fn control(data: &[u8]) {
         let told = Told::alone(reply.clone());
         let told = serde_json::to_vec(&told).expect("an answer is JSON");
         assert!(!told.contains(&b'\n') && told.len() <= 6 * (line.len() + LINE_MAX));
-        assert_eq!(serde_json::from_slice::<Told>(&told).expect("and comes back").reply, reply);
+        assert_eq!(serde_json::from_slice::<Told>(&told).expect("the JSON round-trips").reply, reply);
     }
 }
 
 fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(line: &[u8]) {
     if let Ok(value) = serde_json::from_slice::<T>(line) {
         let again = serde_json::to_vec(&value).expect("it was JSON before");
-        assert_eq!(serde_json::from_slice::<T>(&again).expect("and comes back"), value);
+        assert_eq!(serde_json::from_slice::<T>(&again).expect("the JSON round-trips"), value);
     }
 }

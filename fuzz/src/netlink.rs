@@ -1,16 +1,15 @@
-//! What the kernel tells of interfaces, addresses and routes: a datagram of any bytes is read to its end, and what is found is no
-//! longer than what was said. Not here: asking the kernel.
+//! Fuzzes the netlink event parser. It must terminate, and its output must be bounded by the input size.
 
 use crate::written_len;
 use systole_sys::netlink::events;
 
-/// An event written out, without its texts; a byte of those takes ten characters at most.
+/// The maximum `Debug` length of an event without its strings. Each string byte adds at most ten characters.
 const EVENT_MAX: usize = 400;
 
-/// One datagram.
+/// Fuzzes one netlink datagram.
 pub fn netlink(data: &[u8]) {
     let found = events(data);
-    // Each has a header of 16 bytes at least.
+    // Each event needs a header of at least 16 bytes.
     assert!(found.len() <= data.len() / 16);
     assert!(written_len(&found) <= found.len() * EVENT_MAX + 10 * data.len() + 10);
 }

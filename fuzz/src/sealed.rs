@@ -1,6 +1,6 @@
-//! Sealed frames: nothing passes without the key, and a session survives whatever a holder of the key puts inside.
-//! The input is a row of frames, split at `\xff\xff`; the first two bytes of each are its life and its number.
-//! Not here: the open forms (frames).
+//! Fuzzes encrypted frames. None may be accepted without the key, and a session must survive any authenticated content.
+//! The input is a sequence of frames separated by `\xff\xff`; the first two bytes of each are its session ID and
+//! sequence number.
 
 use crate::frames::keys;
 use crate::written_len;
@@ -10,15 +10,15 @@ use systole_wire::sealed::{Header, seal, sender};
 use systole_wire::{Keys, Method, Session, Stamp};
 
 static OURS: LazyLock<Keys> = LazyLock::new(|| keys(Method::Sealed, b"nobody knows this one"));
-/// Short, so that a fuzzer finds it as an echo.
-const LIFE: u64 = 7;
-/// Four lives with a word each, written out.
+/// A small session ID, so that the fuzzer can guess it when echoing it back.
+const SESSION_ID: u64 = 7;
+/// The limit on the `Debug` size of four peer sessions with one heartbeat each.
 const WRITTEN_MAX: usize = 1 << 20;
 
-/// One row of frames.
+/// Fuzzes one sequence of frames.
 pub fn sealed(data: &[u8]) {
     let nodes = ["alpha", "beta"].map(|name| NodeName::new(name).expect("a good name"));
-    let mut session = Session::new(OURS.clone(), &nodes[1], &nodes, LIFE);
+    let mut session = Session::new(OURS.clone(), &nodes[1], &nodes, SESSION_ID);
     assert!(session.read_datagram(data).is_err(), "passed without the key");
     let (mut rest, mut hears) = (data, Vec::new());
     for said in 1.. {
@@ -29,7 +29,7 @@ pub fn sealed(data: &[u8]) {
         match session.read_datagram(&seal(header, content, &OURS).expect("the key is a sealed one")) {
             Ok(Some(heard)) => {
                 let Message { from, generation, sequence, .. } = heard.message;
-                assert_eq!(sender(&from), header.sender, "it bears another name");
+                assert_eq!(sender(&from), header.sender, "the message names a different sender than its header");
                 hears = Vec::from_iter(generation.zip(sequence).map(|(generation, sequence)| Hears {
                     node: from,
                     generation,
@@ -37,12 +37,12 @@ pub fn sealed(data: &[u8]) {
                 }));
             }
             Ok(None) => {}
-            Err(reject) => assert!(!reject.is_unauthenticated(), "a right tag is refused: {reject}"),
+            Err(reject) => assert!(!reject.is_unauthenticated(), "a valid tag was rejected: {reject}"),
         }
         let stamp = Stamp { sent_at_s: 1, load: String::new(), ttl: 3 };
-        session.write(&beat(&nodes[1], said, &hears), &stamp, None, true).expect("it goes on speaking");
+        session.write(&beat(&nodes[1], said, &hears), &stamp, None, true).expect("the session can still send");
     }
-    assert!(written_len(&session) <= WRITTEN_MAX, "the session grows");
+    assert!(written_len(&session) <= WRITTEN_MAX, "the session exceeds its size limit");
 }
 
 fn beat(from: &NodeName, number: u64, hears: &[Hears]) -> Message {

@@ -1,13 +1,12 @@
-//! A serial line: bytes in pieces of any length, with noise between the frames. What is found does not depend on the
-//! pieces, a good frame behind any noise is found, and what is kept is bounded. The first byte chooses the pieces.
-//! Not here: one frame (frames).
+//! Fuzzes the serial stream decoder. Chunking must not affect the result, a valid frame must be found after any noise,
+//! and the buffer must stay bounded. The first byte seeds the chunking.
 
 use crate::frames::keys;
 use crate::{pieces, written_len};
 use std::sync::LazyLock;
 use systole_wire::{FRAME_MAX, Frame, Keys, Method, Reject, TextStream, Value, Verified, encode_text};
 
-/// The captured streams are signed with crc or with keys that are not here; both are noise beside a signed frame.
+/// The captured streams use crc or unknown keys. With the key `OURS`, both are just noise.
 static ANYBODY: LazyLock<Keys> = LazyLock::new(|| keys(Method::Crc, b""));
 static OURS: LazyLock<Keys> = LazyLock::new(|| keys(Method::Sha1, b"nobody knows this one"));
 static GOOD: LazyLock<(Frame, Vec<u8>)> = LazyLock::new(|| {
@@ -16,12 +15,12 @@ static GOOD: LazyLock<(Frame, Vec<u8>)> = LazyLock::new(|| {
     let bytes = encode_text(&frame, &OURS);
     (frame, bytes)
 });
-/// A reader that is never asked keeps twice the longest frame; written out, a byte takes five characters at most.
+/// An undrained stream buffers two maximum-size frames, and each byte takes at most five characters in `Debug` output.
 const WRITTEN_MAX: usize = 5 * 2 * FRAME_MAX + 1000;
 
 type Found = Result<Verified<Frame>, Reject>;
 
-/// One stream.
+/// Fuzzes one byte stream.
 pub fn serial(data: &[u8]) {
     let Some((seed, bytes)) = data.split_first() else { return };
     if bytes.len() < FRAME_MAX {
@@ -33,7 +32,7 @@ pub fn serial(data: &[u8]) {
         found(&mut stream, &OURS);
     }
     finds_the_next_frame(stream);
-    // The same noise for minutes, seldom: it costs the time of many others.
+    // Test sustained noise only occasionally, because it is slow.
     if *seed == 0xff && !bytes.is_empty() {
         noise(bytes, bytes.len() % 2 == 0);
     }
@@ -53,7 +52,7 @@ fn same_in_pieces(bytes: &[u8], seed: u8) {
 }
 
 fn noise(bytes: &[u8], read: bool) {
-    // More than one frame can be, or than a buffer holds that nobody reads.
+    // Exceed the maximum frame size, or the buffer size if the stream is not drained.
     let most = if read { FRAME_MAX } else { 2 * FRAME_MAX };
     let noise = bytes.repeat(most * 9 / 8 / bytes.len() + 1);
     let mut stream = TextStream::new();
@@ -63,7 +62,7 @@ fn noise(bytes: &[u8], read: bool) {
             found(&mut stream, &OURS);
         }
     }
-    assert!(written_len(&stream) <= WRITTEN_MAX, "the buffer grows");
+    assert!(written_len(&stream) <= WRITTEN_MAX, "the buffer exceeds its size limit");
     finds_the_next_frame(stream);
 }
 
@@ -72,7 +71,7 @@ fn finds_the_next_frame(mut stream: TextStream) {
     stream.push(bytes);
     let last = found(&mut stream, &OURS).pop();
     let good = last.and_then(Result::ok).is_some_and(|found| found.get().payload().eq(frame.payload()));
-    assert!(good, "a whole frame behind noise is lost");
+    assert!(good, "a valid frame after noise was lost");
 }
 
 fn found(stream: &mut TextStream, keys: &Keys) -> Vec<Found> {

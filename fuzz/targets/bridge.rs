@@ -1,4 +1,4 @@
-//! The target `bridge`. Not here: what it tries, which stands in the library.
+//! The entry point of the fuzz target `bridge`.
 #![cfg_attr(fuzzing, no_main)]
 
 systole_fuzz::target!(systole_fuzz::lines::bridge);

@@ -1,4 +1,4 @@
-//! The target `core`. Not here: what it tries, which stands in the library.
+//! The entry point of the fuzz target `core`.
 #![cfg_attr(fuzzing, no_main)]
 
 systole_fuzz::target!(systole_fuzz::core::core);

@@ -1,4 +1,4 @@
-//! The target `haresources`. Not here: what it tries, which stands in the library.
+//! The entry point of the fuzz target `haresources`.
 #![cfg_attr(fuzzing, no_main)]
 
 systole_fuzz::target!(systole_fuzz::files::haresources);

@@ -1,4 +1,4 @@
-//! The target `postgresql_conf`. Not here: what it tries, which stands in the library.
+//! The entry point of the fuzz target `postgresql_conf`.
 #![cfg_attr(fuzzing, no_main)]
 
 systole_fuzz::target!(systole_fuzz::postgresql::configuration);

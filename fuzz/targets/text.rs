@@ -1,4 +1,4 @@
-//! The target `text`. Not here: what it tries, which stands in the library.
+//! The entry point of the fuzz target `text`.
 #![cfg_attr(fuzzing, no_main)]
 
 systole_fuzz::target!(systole_fuzz::frames::text);

@@ -1,25 +1,26 @@
 //! `cargo xtask earlier COMMIT PACKAGE`: builds a program as it was at that commit, and prints where it is.
-//! Not here: what is tried with it (same.rs, testing.rs).
 
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
+/// Builds the requested executable and prints its path.
+///
 /// # Errors
 /// No such commit, or it does not build.
 pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let [commit, package] = words else { bail!("a commit and a package are wanted") };
+    let [commit, package] = words else { bail!("usage: cargo xtask earlier COMMIT PACKAGE") };
     println!("{}", program(root, commit, package)?.display());
     Ok(ExitCode::SUCCESS)
 }
 
-/// The program of a package at a commit.
+/// Builds a package's executable at a commit, or reuses a cached build. Returns its path.
 ///
 /// # Errors
 /// No such commit, or it does not build.
 pub fn program(root: &Path, commit: &str, package: &str) -> Result<PathBuf> {
-    // By its full number, as a name may mean another one tomorrow; what that builds never changes.
+    // Cache by full hash, because a branch or tag may move.
     let number = run(git(root).args(["rev-parse", "--verify", &format!("{commit}^{{commit}}")]))?;
     let commit = number.trim();
     let earlier = root.join("target/earlier");
@@ -30,7 +31,7 @@ pub fn program(root: &Path, commit: &str, package: &str) -> Result<PathBuf> {
     }
     let tree = place.join("tree");
     fs::create_dir_all(&place)?;
-    // Left over from one that was ended early.
+    // Remove a worktree that an interrupted build may have left.
     let _ = run(git(root).args(["worktree", "remove", "--force"]).arg(&tree));
     run(git(root).args(["worktree", "add", "--force", "--detach"]).arg(&tree).arg(commit))?;
     // All commits share one target directory, so their dependencies are built once. Cargo builds our own crates again, because
@@ -41,13 +42,13 @@ pub fn program(root: &Path, commit: &str, package: &str) -> Result<PathBuf> {
     Ok(kept)
 }
 
-/// Builds a package of a tree, quickly.
+/// Makes a debug build of a package in `tree`, and returns the executable's path.
 ///
 /// # Errors
 /// It does not build.
 pub fn build(tree: &Path, target: &Path, package: &str) -> Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    // Tests may run beside it.
+    // Use a low priority, because tests may be running.
     let mut command = Command::new("nice");
     command.args(["-n", "19"]).arg(cargo).args(["build", "--locked", "--package", package]).current_dir(tree);
     run(command.env("CARGO_TARGET_DIR", target).env("CARGO_INCREMENTAL", "0"))?;
@@ -60,10 +61,10 @@ fn git(root: &Path) -> Command {
     command
 }
 
-/// What it said.
+/// Runs a command and returns its standard output.
 ///
 /// # Errors
-/// It does not start, or fails; with what it said.
+/// The command cannot be started, or fails. The error includes its error output.
 pub fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
     if !output.status.success() {

@@ -1,6 +1,5 @@
-//! `cargo xtask same COMMIT SEEDS`: simulated nodes with the core of that commit are recorded, and today's core must decide the
-//! same. For changes that are to change nothing.
-//! Not here: recording and playing (systole-sim).
+//! `cargo xtask same COMMIT SEEDS`: records simulated nodes with the core of that commit, and checks that the current
+//! core makes the same decisions. Use it to verify refactorings.
 
 use crate::earlier::{self, run};
 use anyhow::{Context, Result, bail};
@@ -12,16 +11,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// More nodes than any seed has.
 const NODES_MAX: u64 = 8;
 
+/// Records and replays every seed, stopping at the first difference.
+///
 /// # Errors
-/// No such commit, or one of the two does not build.
+/// The commit does not exist, or either version fails to build.
 pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let [commit, seeds] = words else { bail!("a commit and a number of seeds are wanted") };
-    let seeds: u64 = seeds.parse().with_context(|| format!("{seeds:?} is no number"))?;
+    let [commit, seeds] = words else { bail!("usage: cargo xtask same COMMIT SEEDS") };
+    let seeds: u64 = seeds.parse().with_context(|| format!("invalid number of seeds: {seeds:?}"))?;
     let place = root.join("target/same");
     fs::create_dir_all(&place)?;
     let recorder = earlier::program(root, commit, "systole-sim")?;
     let player = earlier::build(root, &place.join("today"), "systole-sim")?;
-    let (next, lives, differs) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let (next, recordings, differs) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let work = || -> Result<()> {
             while !differs.load(Ordering::Relaxed) {
@@ -43,7 +44,7 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
                         }
                     }
                     fs::remove_dir_all(&tapes)?;
-                    lives.fetch_add(files.len() as u64, Ordering::Relaxed);
+                    recordings.fetch_add(files.len() as u64, Ordering::Relaxed);
                     if files.is_empty() {
                         break;
                     }
@@ -53,12 +54,12 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
         };
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
         let begun: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        begun.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("its thread ended")))
+        begun.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a replay thread panicked")))
     })?;
     if differs.into_inner() {
         return Ok(ExitCode::FAILURE);
     }
-    println!("{} lives in {seeds} seeds: the same decisions as {commit}", lives.into_inner());
+    println!("{} recordings from {seeds} seeds: the same decisions as {commit}", recordings.into_inner());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -2,7 +2,6 @@
 //!
 //! Test programs run side by side, most of them as soon as they are built, because tests with real daemons mostly wait and
 //! `cargo test` would run one program after the other.
-//! Not here: which test belongs to which tier (testing/tiers.rs), and how many lab machines run at once (the lab's turn.rs).
 
 mod build;
 mod outcome;
@@ -20,7 +19,7 @@ use tiers::Tier;
 /// The make target whose tests need the programs of the released versions.
 const UPGRADE: &str = "upgrade";
 
-/// Runs the tests of the make target in `words[0]`. The other words, such as `sudo`, are put before each test program.
+/// Runs the tests of the make target in `words[0]`. The remaining arguments, such as `sudo`, prefix each test program.
 ///
 /// # Errors
 /// Something does not compile or start, or the tiers name a test that does not exist. A failed test is a non-zero exit status.
@@ -53,7 +52,8 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(Outcome, Ve
     })?;
     let (mut outcome, mut programs) = (Outcome::default(), Vec::new());
     for (program, result) in finished {
-        outcome.add(result.unwrap_or_else(|_| bail!("its thread panicked")).with_context(|| program.name.clone())?);
+        outcome
+            .add(result.unwrap_or_else(|_| bail!("the test thread panicked")).with_context(|| program.name.clone())?);
         programs.push(program);
     }
     tiers::check_programs(&programs.iter().map(|program| program.name.as_str()).collect::<Vec<_>>())?;
@@ -68,7 +68,7 @@ fn run_full_tier(root: &Path, launcher: Launcher) -> Result<Outcome> {
         (run_tier(root, &launcher, Tier::Full), released.join())
     });
     let (mut outcome, programs) = tested?;
-    match released.unwrap_or_else(|_| bail!("the thread that builds them panicked")) {
+    match released.unwrap_or_else(|_| bail!("the build thread panicked")) {
         Ok(released) => outcome.add(run_ignored(&programs, &launcher.with(released), &["test-full", UPGRADE])?),
         Err(error) => outcome.fail("the released versions".to_owned(), format!("{error:#}")),
     }
@@ -77,7 +77,7 @@ fn run_full_tier(root: &Path, launcher: Launcher) -> Result<Outcome> {
 
 /// Builds the commits in `RELEASED`, and returns the variable by which tests find their programs.
 fn released_programs(root: &Path) -> Result<(&'static str, String)> {
-    let commits = std::env::var("RELEASED").context("RELEASED names no commit; the Makefile sets it")?;
+    let commits = std::env::var("RELEASED").context("RELEASED is not set; run this through make")?;
     let programs = commits.split_whitespace().map(|commit| earlier::program(root, commit, "systole"));
     let programs = std::env::join_paths(programs.collect::<Result<Vec<_>>>()?)?;
     Ok(("SYSTOLE_RELEASED", programs.to_string_lossy().into_owned()))

@@ -1,8 +1,7 @@
-//! What is said of copies and fences, out of bytes.
-//! Not here: all other inputs (inputs.rs).
+//! Generates replica and fencing inputs from fuzz bytes.
 
 use super::scene::{KEYS, NAMES, name};
-use super::watch::Watch;
+use super::watch::OutputChecker;
 use arbitrary::{Result, Unstructured};
 use systole_core::replication::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaFacts, ReplicaReport};
 use systole_core::right::{Arbiter, Asking, CopyWord, Fit, Line, Record, Right, Sight};
@@ -15,12 +14,13 @@ fn line(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<Line> {
     Ok(Line { number: *bytes.choose(numbers)?, right })
 }
 
-/// As a disk may have it.
+/// Generates a persisted write grant record.
 pub fn record(bytes: &mut Unstructured<'_>) -> Result<Record> {
     let asks = *bytes.choose(&[Asking::Nobody, Asking::AsTaker, Asking::AsWriter, Asking::Arbiter])?;
     Ok(Record { line: line(bytes, &[0, 1, 2, 3, Line::NUMBER_MAX - 1])?, asks, aside: bytes.arbitrary()? })
 }
 
+/// Generates the write grant entries of a heartbeat.
 pub fn words(bytes: &mut Unstructured<'_>) -> Result<Vec<CopyWord>> {
     let count = bytes.int_in_range(0..=KEYS.len())?;
     let word = |key: &&str| {
@@ -42,6 +42,7 @@ fn facts(bytes: &mut Unstructured<'_>) -> Result<ReplicaFacts> {
     Ok(ReplicaFacts { data, details: kind.iter().map(|&kind| ReplicaDetail { kind, text: "é".repeat(99) }).collect() })
 }
 
+/// Generates the replica reports of a heartbeat.
 pub fn reports(bytes: &mut Unstructured<'_>) -> Result<Vec<ReplicaReport>> {
     let count = bytes.int_in_range(0..=KEYS.len())?;
     let report = |key: &&str| {
@@ -52,8 +53,8 @@ pub fn reports(bytes: &mut Unstructured<'_>) -> Result<Vec<ReplicaReport>> {
     KEYS.iter().take(count).map(report).collect()
 }
 
-/// What hands reports.
-pub fn input(bytes: &mut Unstructured<'_>, watch: &Watch) -> Result<Input> {
+/// Generates a replica or fencing report from the hands process.
+pub fn input(bytes: &mut Unstructured<'_>, watch: &OutputChecker) -> Result<Input> {
     let group = GroupId::of_key(bytes.choose(&KEYS)?);
     Ok(match bytes.int_in_range(0..=5)? {
         0 => Input::Reply(Reply::Right { copy: group, line: Some((1, line(bytes, &[1, 2, 3, 4, u64::MAX])?)) }),

@@ -1,9 +1,9 @@
-//! One input out of bytes, with names, lives, numbers and claims that often fit and sometimes do not.
-//! Not here: when it comes (the driver).
+//! Generates core inputs from fuzz bytes. Names, generations, sequence numbers and claims are usually plausible, but
+//! not always.
 
 use super::copies;
-use super::scene::{KEYS, LINKS, LIVES, NAMES, PINGS, name, uuid};
-use super::watch::Watch;
+use super::scene::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
+use super::watch::OutputChecker;
 use arbitrary::{Result, Unstructured};
 use systole_core::message::Hold;
 use systole_core::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
@@ -19,8 +19,8 @@ type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
 const INFOS: [&str; 8] = ["me", "other", "done", "shutdown", "standby", "req_our_resources", "", "\u{fc}\u{2028}"];
 const HOLDS: [Hold; 4] = [Hold::None, Hold::Local, Hold::Foreign, Hold::All];
 
-/// The next thing that happens.
-pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Result<Input> {
+/// Generates the next input.
+pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -> Result<Input> {
     Ok(match bytes.int_in_range(0..=17)? {
         16 | 17 => copies::input(bytes, watch)?,
         0..=7 => Input::Heard { link: link(bytes)?, message: message(bytes, cluster, watch)? },
@@ -56,7 +56,7 @@ pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Resu
     })
 }
 
-/// What cables, neighbours and a folder say.
+/// Generates an input from a link's power signal, a probe or the witness store.
 fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
     Ok(match bytes.int_in_range(0..=5)? {
         5 => Input::RuleWritten {
@@ -109,7 +109,7 @@ fn hands(bytes: Bytes<'_, '_>) -> Result<Input> {
     Ok(Input::HandsUp { found })
 }
 
-fn job_done(bytes: Bytes<'_, '_>, watch: &Watch) -> Result<Input> {
+fn job_done(bytes: Bytes<'_, '_>, watch: &OutputChecker) -> Result<Input> {
     let known: Vec<(JobId, GroupId)> = watch.jobs.iter().map(|(group, job)| (job.id, *group)).collect();
     let (id, group) = match known.is_empty() || bytes.ratio(1, 8)? {
         true => (JobId(bytes.int_in_range(0..=9)?), group(bytes)?),
@@ -143,13 +143,13 @@ fn ask(bytes: Bytes<'_, '_>) -> Result<Ask> {
         3 => Ask::TakeoverNow,
         4 => Ask::Move { group: bytes.choose(&key())?.clone(), node: node(bytes)?.1 },
         5 => Ask::Cleanup { group: if bytes.ratio(1, 2)? { None } else { Some(bytes.choose(&key())?.clone()) } },
-        // Seldom: a node that leaves does little more.
+        // Keep shutdowns rare, because little happens after one.
         _ if bytes.ratio(1, 3)? => Ask::Shutdown,
         _ => Ask::Status,
     })
 }
 
-fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Result<Message> {
+fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -> Result<Message> {
     let (index, from) = node(bytes)?;
     let uuid = match bytes.int_in_range(0..=7)? {
         0..=5 => Some(uuid(index)),
@@ -160,16 +160,16 @@ fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut Watch) -> Result
     let body = body(bytes, cluster)?;
     let numbered = !matches!(body, Body::Ack { .. } | Body::Rexmit { .. } | Body::RexmitRefused { .. });
     let generation = match bytes.int_in_range(0..=7)? {
-        0..=4 => Some(Generation(LIVES[2] + index as u64)),
-        5 => Some(Generation(LIVES[2] + 10 + bytes.int_in_range(0..=2)?)),
-        6 => Some(Generation(*bytes.choose(&LIVES)?)),
+        0..=4 => Some(Generation(GENERATIONS[2] + index as u64)),
+        5 => Some(Generation(GENERATIONS[2] + 10 + bytes.int_in_range(0..=2)?)),
+        6 => Some(Generation(*bytes.choose(&GENERATIONS)?)),
         _ => None,
     };
     let sequence = if numbered { number(bytes, &mut watch.heard[index])? } else { None };
     Ok(Message { from, uuid, to, to_uuid: None, generation, sequence: sequence.map(Sequence), body })
 }
 
-/// The next number of a peer, or one beside it.
+/// Generates a peer's sequence number: usually the next, sometimes a gap, a repeat or an extreme value.
 fn number(bytes: Bytes<'_, '_>, last: &mut u64) -> Result<Option<u64>> {
     Ok(Some(match bytes.int_in_range(0..=11)? {
         0..=5 => {
@@ -251,12 +251,12 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
     if bytes.ratio(7, 8)? {
         let generation = match bytes.ratio(7, 8)? {
             true => cluster.generation(),
-            false => Generation(*bytes.choose(&LIVES)?),
+            false => Generation(*bytes.choose(&GENERATIONS)?),
         };
         hears.push(Hears { node: name(NAMES[0]), generation, sequence: said(bytes, cluster)? });
     }
     if bytes.ratio(1, 4)? {
-        hears.push(Hears { node: name(NAMES[2]), generation: Generation(LIVES[2]), sequence: Sequence(7) });
+        hears.push(Hears { node: name(NAMES[2]), generation: Generation(GENERATIONS[2]), sequence: Sequence(7) });
     }
     let mut claims = Vec::new();
     for key in KEYS {
@@ -272,7 +272,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         back_within_ms: *bytes.choose(&[None, None, None, Some(0), Some(5000), Some(u32::MAX)])?,
         waits: if bytes.ratio(3, 4)? { vec![] } else { vec![Waits { node: name(NAMES[0]), for_ms: 30_000 }] },
         pings: *bytes.choose(&[None, None, Some(0), Some(1), Some(2), Some(u16::MAX)])?,
-        outlook: if bytes.ratio(3, 4)? { None } else { Some(outlook(bytes)?) },
+        outlook: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
         copies: copies::words(bytes)?,
@@ -298,7 +298,7 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         folder: if bytes.arbitrary()? { Some(newest(bytes)?) } else { None },
         ..Vote::default()
     };
-    // As on the wire, the extensions are the bits of unused seats.
+    // As in the frame format, the extension flags use the bits of unused voters.
     let has = |bit: u8| vote.misses & bit != 0;
     Ok(Vote {
         extended: has(0x80),
@@ -318,7 +318,7 @@ fn newest(bytes: Bytes<'_, '_>) -> Result<Newest> {
     Ok(Newest { mark: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
 }
 
-fn outlook(bytes: Bytes<'_, '_>) -> Result<Outlook> {
+fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<Outlook> {
     let seen = (1..4).map(|id| Ok(Seen { id, answers: bytes.arbitrary()? })).collect::<Result<_>>()?;
     Ok(Outlook { misses: bytes.arbitrary()?, seen })
 }
@@ -345,7 +345,7 @@ fn claim(bytes: Bytes<'_, '_>, key: &str) -> Result<Claim> {
     })
 }
 
-/// A number that this node has said, or one beside it.
+/// Generates a sequence number at or near this node's latest.
 fn said(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Sequence> {
     let newest = cluster.newest_beat().0;
     Ok(Sequence(match bytes.int_in_range(0..=7)? {
@@ -356,7 +356,7 @@ fn said(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Sequence> {
     }))
 }
 
-/// Mostly the first peer, so that pairs get far.
+/// Picks a node, favouring the first peer so that two-node runs reach deep states.
 fn node(bytes: Bytes<'_, '_>) -> Result<(usize, NodeName)> {
     let index = *bytes.choose(&[1, 1, 1, 2, 2, 3, 0, 4])?;
     Ok((index, name(NAMES[index])))

@@ -1,5 +1,5 @@
-//! The clusters that are tried: two to four nodes, up to three groups, all ways of failback, times from tight to slow.
-//! Not here: what happens to them.
+//! Generates cluster configurations: two to four nodes, up to three groups, every failback mode, and fast or slow
+//! timing.
 
 use super::copies::record;
 use arbitrary::{Result, Unstructured};
@@ -13,22 +13,27 @@ use systole_core::{
 };
 
 /// When the node starts, by its own clock.
-pub const BORN: Moment = Moment::from_ms(1_000_000);
-/// This node, its peers, and one that is in no file.
+pub const START: Moment = Moment::from_ms(1_000_000);
+/// The local node, its peers, and one node that is not configured.
 pub const NAMES: [&str; 5] = ["alpha", "beta", "gamma", "delta", "omega"];
+/// The configured links.
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
+/// The group keys.
 pub const KEYS: [&str; 3] = ["IPaddr2::192.0.2.36/24/eth0", "apache2", "IPaddr2::192.0.2.37"];
+/// The ping nodes.
 pub const PINGS: [&str; 2] = ["gateway", "192.0.2.1"];
-/// Lives: of young and old machines, and those at the end of all numbers.
-pub const LIVES: [u64; 5] = [1, 2, 1_795_000_000, u64::MAX - 1, u64::MAX];
-const SECRET_LIFE: Uuid = Uuid([7; 16]);
+/// Generation numbers: small, timestamp-sized and near overflow.
+pub const GENERATIONS: [u64; 5] = [1, 2, 1_795_000_000, u64::MAX - 1, u64::MAX];
+const OWN_UUID: Uuid = Uuid([7; 16]);
 
+/// Parses a node name that is known to be valid.
 pub fn name(text: &str) -> NodeName {
     NodeName::new(text).expect("a good name")
 }
 
+/// Returns the UUID of the node with this index.
 pub fn uuid(node: usize) -> Uuid {
-    if node == 0 { SECRET_LIFE } else { Uuid([node as u8; 16]) }
+    if node == 0 { OWN_UUID } else { Uuid([node as u8; 16]) }
 }
 
 /// The node of one run, and its keepalive in milliseconds.
@@ -40,9 +45,13 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
     let groups = KEYS.iter().take(groups).map(|key| group(bytes, key, &nodes)).collect::<Result<_>>()?;
     let failback = *bytes.choose(&[Failback::On, Failback::Off, Failback::Legacy])?;
     let pings = bytes.int_in_range(0..=PINGS.len())?;
-    let generation = Generation(*bytes.choose(&LIVES)?);
+    let generation = Generation(*bytes.choose(&GENERATIONS)?);
     let known = match bytes.ratio(1, 4)? {
-        true => vec![(name("beta"), Generation(*bytes.choose(&LIVES)?), Sequence(*bytes.choose(&[1, 100, u64::MAX])?))],
+        true => vec![(
+            name("beta"),
+            Generation(*bytes.choose(&GENERATIONS)?),
+            Sequence(*bytes.choose(&[1, 100, u64::MAX])?),
+        )],
         false => Vec::new(),
     };
     let unstopped = match bytes.ratio(1, 4)? {
@@ -61,7 +70,7 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
     let rights = if bytes.ratio(1, 2)? { [(GroupId::of_key(KEYS[0]), record(bytes)?)].into() } else { BTreeMap::new() };
     let settings = Settings { third, fenced, ..settings(nodes, times, failback, groups, pings) };
     let identity = Identity { uuid: uuid(0), generation, chance: 0, known, unstopped, agreed, rights };
-    Ok((Cluster::new(settings, identity, BORN), times[0]))
+    Ok((Cluster::new(settings, identity, START), times[0]))
 }
 
 fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<GroupSettings> {
@@ -75,6 +84,7 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
     Ok(GroupSettings {
         id: GroupId::of_key(key),
         key: key.to_owned(),
+        label: None,
         nodes,
         interfaces,
         probe,
@@ -113,13 +123,14 @@ fn settings(
     }
 }
 
-/// A node of two groups whose hands is there.
+/// Returns a node with two groups whose hands process is up.
 pub fn running() -> Cluster {
     let nodes = vec![name(NAMES[0]), name(NAMES[1])];
     let ids = [GroupId::of_key(KEYS[0]), GroupId::of_key(KEYS[1])];
     let group = |key: &str| GroupSettings {
         id: GroupId::of_key(key),
         key: key.to_owned(),
+        label: None,
         nodes: nodes.clone(),
         interfaces: Vec::new(),
         probe: Probing::On,
@@ -133,8 +144,8 @@ pub fn running() -> Cluster {
     let settings = settings(nodes, [200, 500, 1_000, 5_000], Failback::On, groups, 1);
     let (known, unstopped, agreed, rights) = Default::default();
     let identity = Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known, unstopped, agreed, rights };
-    let mut node = Cluster::new(settings, identity, BORN);
-    node.handle(BORN, Input::HandsUp { found: ids.map(|id| (id, Condition::Stopped)).to_vec() });
+    let mut node = Cluster::new(settings, identity, START);
+    node.handle(START, Input::HandsUp { found: ids.map(|id| (id, Condition::Stopped)).to_vec() });
     while !matches!(node.poll(), Output::SleepUntil(_)) {}
     node
 }

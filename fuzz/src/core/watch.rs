@@ -1,5 +1,5 @@
-//! What must hold of everything the core wants: jobs, messages, answers, numbers.
-//! Not here: time (the driver); whether a decision was wise, which the simulator judges.
+//! Checks invariants on the core's outputs: jobs, messages, responses and sequence numbers. The simulator checks
+//! whether its decisions are correct.
 
 use super::scene::NAMES;
 use crate::frames::keys;
@@ -11,30 +11,30 @@ use systole_wire::{Keys, Method, Stamp, decode_datagram, encode_net, message};
 
 static KEYS: LazyLock<Keys> = LazyLock::new(|| keys(Method::Crc, b""));
 
-/// What was seen so far.
+/// The history needed to check the invariants.
 #[derive(Debug, Default)]
-pub struct Watch {
-    /// The job under way for each group, by what the core said and was told.
+pub struct OutputChecker {
+    /// The job in progress for each group.
     pub jobs: BTreeMap<GroupId, Job>,
-    /// Questions without an answer.
+    /// Unanswered requests.
     pub asked: BTreeSet<AskId>,
     pub next_ask: u64,
-    /// The last number that each node was made to say.
+    /// The last sequence number generated for each node.
     pub heard: [u64; NAMES.len()],
     pub ended: bool,
-    /// What the core wants on disk.
+    /// The records that the core has asked to persist.
     pub records: Vec<(GroupId, Record)>,
     hands: bool,
     last_job: Option<JobId>,
     said: BTreeMap<(Generation, Sequence), Message>,
 }
 
-impl Watch {
-    /// The core is about to hear this.
+impl OutputChecker {
+    /// Records an input before the core handles it.
     pub fn takes(&mut self, input: &Input) {
         match input {
             Input::HandsUp { .. } | Input::HandsDown => {
-                // Jobs of the hands before have ended with it.
+                // The jobs of the previous hands process ended with it.
                 self.jobs.clear();
                 self.hands = matches!(input, Input::HandsUp { .. });
             }
@@ -48,18 +48,18 @@ impl Watch {
         }
     }
 
-    /// The core wants this.
+    /// Checks and records an output.
     pub fn gives(&mut self, output: Output, cluster: &Cluster) {
-        assert!(!self.ended, "after the end: {output:?}");
+        assert!(!self.ended, "output after exit: {output:?}");
         match output {
             Output::Do(job) => self.job(job),
             Output::Say(message) => self.says(message),
-            Output::Answer { id, .. } => assert!(self.asked.remove(&id), "nobody waits for the answer {id:?}"),
+            Output::Answer { id, .. } => assert!(self.asked.remove(&id), "response to unknown request {id:?}"),
             Output::Remember { generation } => assert_eq!(generation, cluster.generation()),
             Output::Exit | Output::Restart { .. } => {
                 self.ended = true;
                 let busy = self.jobs.values().any(|job| job.kind == JobKind::Start);
-                assert!(!busy, "ends while something starts: {:?}", self.jobs);
+                assert!(!busy, "exit during a start: {:?}", self.jobs);
             }
             Output::RememberRights { records } => self.records = records,
             Output::Question(_)
@@ -75,13 +75,13 @@ impl Watch {
     }
 
     fn job(&mut self, job: Job) {
-        // A stop that is under way is given out once more when its addresses have to go first.
+        // A stop in progress is issued again if its addresses must be removed first.
         if let Some(stop) = self.jobs.get_mut(&job.group).filter(|stop| (stop.id, stop.kind) == (job.id, job.kind)) {
             assert!(job.addresses_first && !stop.addresses_first, "{job:?} repeats {stop:?}");
             *stop = job;
             return;
         }
-        assert!(self.last_job < Some(job.id), "the number of a job comes twice: {job:?}");
+        assert!(self.last_job < Some(job.id), "job ID did not increase: {job:?}");
         self.last_job = Some(job.id);
         if job.kind == JobKind::Announce {
             return;
@@ -89,10 +89,10 @@ impl Watch {
         let before = self.jobs.insert(job.group, job.clone());
         let busy = before.filter(|before| before.kind == job.kind);
         assert!(busy.is_none(), "{job:?} while {busy:?} is under way");
-        assert!(self.hands || job.kind != JobKind::Start, "without hands: {job:?}");
+        assert!(self.hands || job.kind != JobKind::Start, "start while the hands process is down: {job:?}");
     }
 
-    /// It can be written, is read as it was meant, and no number means two things.
+    /// Checks that a message survives encoding and decoding, and that its sequence number is not reused for another.
     fn says(&mut self, said: Message) {
         let stamp = Stamp { sent_at_s: 1_795_000_000, load: "n/a".to_owned(), ttl: 4 };
         let frame = message::encode(&said, &stamp).unwrap_or_else(|error| panic!("{error}: {said:?}"));
@@ -101,6 +101,6 @@ impl Watch {
         assert_eq!(again.get().0, said);
         let (Some(generation), Some(sequence)) = (said.generation, said.sequence) else { return };
         let before = self.said.insert((generation, sequence), said.clone());
-        assert!(before.as_ref().is_none_or(|before| *before == said), "one number, two messages: {before:?} {said:?}");
+        assert!(before.as_ref().is_none_or(|before| *before == said), "sequence number reused: {before:?} {said:?}");
     }
 }

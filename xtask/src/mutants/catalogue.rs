@@ -1,7 +1,6 @@
-//! The catalogue of mutants: small text files beside the code, each entry a deliberate mistake and where it goes.
-//! Not here: putting them into the code (graft.rs), and what finds them (trial.rs).
+//! Parses the mutant catalogue: text files in which each entry describes a deliberate bug and its location.
 //!
-//! An entry is a few lines of `word: value`, entries are parted by an empty line, `#` begins a remark:
+//! An entry consists of `key: value` lines. Blank lines separate entries, and `#` starts a comment:
 //!
 //! ```text
 //! mutant: verdict-early
@@ -11,45 +10,47 @@
 //! new: silence + timing.keepalive() >= limit
 //! ```
 //!
-//! What stands between « and » is one expression, or one statement with its semicolon; `new` is what replaces it. The
-//! text of `at` must be found exactly once in the file; `\n` in it is the end of a line.
+//! The text between « and » is one expression, or one statement with its semicolon, and `new` replaces it. The text of
+//! `at` must occur exactly once in the file; `\n` in it matches a line break.
 //!
-//! `judge: tests WORD`, `scenario WORD`, `seed NUMBER`, `data SEEDS` or `ready SEEDS` names what is known to find it, and is tried
-//! first. A mutant that no rule of the simulator can see needs one of the first two.
+//! `judge: tests WORD`, `scenario WORD`, `seed NUMBER`, `data SEEDS` or `ready SEEDS` names a check that is known to
+//! detect the mutant, and runs first. A mutant that violates no simulator invariant needs `tests` or `scenario`.
 
 #[cfg(test)]
 mod tests;
 
+use anyhow::{Result, bail};
+use std::fmt;
 use std::ops::Range;
 
 /// One deliberate mistake.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mutant {
     pub name: String,
-    /// What is wrong with it, in a sentence.
+    /// A one-sentence description of the bug.
     pub breaks: String,
     /// Path below the workspace.
     pub file: String,
-    /// The line of code with the marks.
+    /// The code to match, with the part to replace between « and ».
     pub at: String,
     pub new: String,
     pub judge: Option<Judge>,
-    /// Where the entry begins, counted from one.
+    /// The entry's first line number, starting at 1.
     pub line: usize,
 }
 
-/// What can find a mutant.
+/// A set of checks that may detect a mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Judge {
     /// The unit tests of the core with this word in their names.
     Tests(String),
     /// The scenarios with this word in their names.
     Scenarios(String),
-    /// The simulator's rules, on these seeds.
+    /// The simulator's invariants, on these seeds.
     Seeds(Range<u64>),
-    /// The same, on this many seeds of pairs with copies and fences.
+    /// The simulator's invariants, on this many clusters with replicas and fence devices.
     Data(u64),
-    /// The same, on this many seeds of half-broken clusters.
+    /// The simulator's invariants, on this many partly broken clusters.
     Ready(u64),
 }
 
@@ -66,13 +67,37 @@ impl Judge {
     }
 }
 
-/// A line of the catalogue that makes no sense, and what is wrong with it.
-pub type Misread = (usize, String);
+/// A line number in the catalogue, and the error there.
+pub type Misread = (usize, CatalogueError);
+
+/// A syntax error in the catalogue.
+#[derive(Debug)]
+pub enum CatalogueError {
+    NotKeyValue,
+    UnknownJudge,
+    UnknownKey { key: String },
+    DuplicateKey { key: String },
+    MissingKey,
+    DuplicateMutant { name: String },
+}
+
+impl fmt::Display for CatalogueError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotKeyValue => f.write_str("expected `key: value`"),
+            Self::UnknownJudge => f.write_str("expected tests, scenario, seed, data or ready, followed by a value"),
+            Self::UnknownKey { key } => write!(f, "unknown key {key}; expected mutant, breaks, file, at, new or judge"),
+            Self::DuplicateKey { key } => write!(f, "duplicate key {key}"),
+            Self::MissingKey => f.write_str("an entry needs the keys mutant, breaks, file, at and new"),
+            Self::DuplicateMutant { name } => write!(f, "duplicate mutant {name}"),
+        }
+    }
+}
 
 /// Reads one file of the catalogue.
 ///
 /// # Errors
-/// The first line that makes no sense.
+/// Returns the first syntax error.
 pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
     let mut mutants = Vec::new();
     let mut current: Option<Mutant> = None;
@@ -86,7 +111,7 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
             continue;
         }
         let Some((word, value)) = line.split_once(": ") else {
-            return Err((number, "it is no `word: value`".into()));
+            return Err((number, CatalogueError::NotKeyValue));
         };
         let mutant = current.get_or_insert_with(|| Mutant { line: number, ..Mutant::default() });
         let place = match word {
@@ -96,14 +121,14 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
             "at" => &mut mutant.at,
             "new" => &mut mutant.new,
             "judge" => {
-                let unknown = (number, "a judge is `tests WORD`, `scenario WORD` or `seed NUMBER`".into());
+                let unknown = (number, CatalogueError::UnknownJudge);
                 mutant.judge = Some(Judge::read(value).ok_or(unknown)?);
                 continue;
             }
-            _ => return Err((number, format!("{word} is none of mutant, breaks, file, at, new, judge"))),
+            _ => return Err((number, CatalogueError::UnknownKey { key: word.to_owned() })),
         };
         if !place.is_empty() {
-            return Err((number, format!("{word} is said twice")));
+            return Err((number, CatalogueError::DuplicateKey { key: word.to_owned() }));
         }
         value.clone_into(place);
     }
@@ -115,27 +140,27 @@ fn finish(mutant: Option<Mutant>, mutants: &mut Vec<Mutant>) -> Result<(), Misre
     let Some(mutant) = mutant else { return Ok(()) };
     let fields = [&mutant.name, &mutant.breaks, &mutant.file, &mutant.at, &mutant.new];
     if fields.iter().any(|field| field.is_empty()) {
-        return Err((mutant.line, "mutant, breaks, file, at and new are all needed".into()));
+        return Err((mutant.line, CatalogueError::MissingKey));
     }
     if mutants.iter().any(|other: &Mutant| other.name == mutant.name) {
-        return Err((mutant.line, format!("there are two mutants {}", mutant.name)));
+        return Err((mutant.line, CatalogueError::DuplicateMutant { name: mutant.name }));
     }
     mutants.push(mutant);
     Ok(())
 }
 
 impl Mutant {
-    /// Where in the text of its file the mistake goes.
+    /// Returns the byte range to replace in the text of the mutant's file.
     ///
     /// # Errors
-    /// Why there is no such place, or no single one.
-    pub fn place(&self, text: &str) -> Result<Range<usize>, String> {
+    /// `at` marks no code, or does not match exactly once.
+    pub fn place(&self, text: &str) -> Result<Range<usize>> {
         let marked = self.at.split_once('«').and_then(|(before, rest)| {
             let (old, after) = rest.split_once('»')?;
             Some((before, old, after))
         });
         let Some((before, old, after)) = marked.filter(|(_, old, _)| !old.is_empty()) else {
-            return Err("`at` marks nothing with « and »".into());
+            bail!("`at` marks nothing with « and »");
         };
         let lines = |text: &str| text.replace("\\n", "\n");
         let (before, old, after) = (lines(before), lines(old), lines(after));
@@ -143,8 +168,8 @@ impl Mutant {
         let mut found = text.match_indices(context.as_str()).map(|(start, _)| start);
         match (found.next(), found.next()) {
             (Some(start), None) => Ok(start + before.len()..start + before.len() + old.len()),
-            (None, _) => Err(format!("{context:?} is not in {} (any more)", self.file)),
-            (Some(_), Some(_)) => Err(format!("{context:?} is more than once in {}", self.file)),
+            (None, _) => bail!("{context:?} not found in {}", self.file),
+            (Some(_), Some(_)) => bail!("{context:?} occurs more than once in {}", self.file),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A copy of the workspace in which every mutant is built in and asleep; a variable of the environment wakes it. So one
-//! build serves all of them. Not here: which ones there are (catalogue.rs).
+//! Creates a copy of the workspace with every mutant compiled in but disabled. An environment variable enables them, so
+//! one build serves all mutants.
 
 use super::catalogue::Mutant;
 use anyhow::{Context, Result, bail};
@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// Numbers of the mutants that are awake, parted by commas.
+/// The variable that lists the numbers of the enabled mutants, separated by commas.
 pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
-/// What the simulator needs of the workspace. Cargo wants every member to be there.
+/// The parts of the workspace to copy. Cargo requires every member to exist.
 const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
 const CORE: &str = "crates/core/src/";
 
-/// The mutated code asks this which mutants are awake.
+/// Generates the module that tells the mutated code which mutants are enabled.
 fn switch() -> String {
     format!(
         "//! Which mutants are awake. Written by `cargo xtask mutants`.\n\
@@ -26,10 +26,10 @@ fn switch() -> String {
     )
 }
 
-/// Makes the copy, or brings it up to date; files that are as they should be are left alone, for cargo's sake.
+/// Creates or updates the copy. Unchanged files are not rewritten, so that cargo does not rebuild them.
 ///
 /// # Errors
-/// A mutant that has no place, two that want the same one, files that cannot be written.
+/// A mutant does not match the code, two mutants overlap, or a file cannot be written.
 pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
     let mut wanted = BTreeSet::new();
     for name in COPIED {
@@ -70,13 +70,13 @@ fn mutated(path: &str, mut text: String, mutants: &[Mutant]) -> Result<String> {
         places.push((place, index + 1, mutant));
     }
     places.sort_by_key(|(place, ..)| (place.start, place.end));
-    // Several mutants may want the very same place; anything else that overlaps is a mistake.
+    // Several mutants may replace exactly the same range; any other overlap is an error.
     let mut last = text.len();
     let mut index = places.len();
     while index > 0 {
         let place = places[index - 1].0.clone();
         if place.end > last {
-            bail!("{}: its place and that of another one overlap", places[index - 1].2.name);
+            bail!("mutant {} overlaps another mutant", places[index - 1].2.name);
         }
         last = place.start;
         let mut code = text[place.clone()].to_owned();
@@ -112,7 +112,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<()> {
         return Ok(());
     }
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).with_context(|| format!("cannot make {}", parent.display()))?;
+        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }
     fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
 }

@@ -1,5 +1,5 @@
-//! `cargo xtask mutants`: each deliberate mistake of the catalogue must be found. With `--rules` the simulator's rules are asked
-//! first, which shows what they miss. Not here: how (catalogue.rs, graft.rs, trial.rs).
+//! `cargo xtask mutants`: checks that the tests detect every deliberate bug in the catalogue. With `--rules`, the
+//! simulator's invariants run first, which shows what they miss.
 
 pub mod catalogue;
 mod graft;
@@ -12,10 +12,10 @@ use std::process::ExitCode;
 use std::time::Instant;
 use trial::{Budget, Court, GUARD};
 
-/// Where the catalogue lies.
+/// The directory of the catalogue.
 pub const DIRECTORY: &str = "xtask/mutants";
-/// Those whose names begin so silence the guard inside the core, and are awake only beside others: what the guard finds
-/// the simulator's own rules must find too.
+/// The name prefix of mutants that disable the core's guard. They are enabled only together with another mutant, to
+/// check that the simulator detects it without the guard.
 const SILENT_GUARD: &str = "silent-guard";
 const ALL_SCENARIOS: Judge = Judge::Scenarios(String::new());
 const ALL_TESTS: Judge = Judge::Tests(String::new());
@@ -24,13 +24,13 @@ const USAGE: &str = "usage: cargo xtask mutants [--rules] [--seeds N] [--seconds
 /// Tries the mutants of those names, or all.
 ///
 /// # Errors
-/// A catalogue that does not fit the code, or a judge that does not run. A mutant that survives is no error but a
-/// non-zero exit status.
+/// The catalogue does not match the code, or a check cannot run. A surviving mutant gives a non-zero exit status
+/// instead.
 pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let (budget, names) = options(words)?;
     let mutants = read(root)?;
     if let Some(unknown) = names.iter().find(|name| !mutants.iter().any(|m| m.name == **name)) {
-        bail!("there is no mutant {unknown}");
+        bail!("unknown mutant {unknown}");
     }
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     let copy = target.join("mutants");
@@ -40,7 +40,7 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let court = Court::build(&copy, budget, rules)?;
     for judge in [ALL_SCENARIOS, ALL_TESTS, Judge::Tests("guard::".into())] {
         if let Some(finder) = court.ask(&judge, &[])? {
-            bail!("{finder} fails without any mutant: mend that first");
+            bail!("{finder} fails even without a mutant; fix that first");
         }
     }
     let silent = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
@@ -63,16 +63,18 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     Ok(if survived.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Asks its own judge, and then all others, the cheapest first.
+/// Runs the mutant's own check, then all others, cheapest first.
 fn by_any(court: &Court, mutant: &Mutant, number: usize) -> Result<Option<String>> {
     if let Some(finder) = first(court, mutant.judge.as_slice(), number)? {
         return Ok(Some(finder));
     }
     let found = first(court, &[ALL_SCENARIOS, ALL_TESTS, Judge::Seeds(0..court.budget.seeds)], number)?;
-    Ok(found.map(|finder| if mutant.judge.is_some() { format!("{finder}; NOT by its judge") } else { finder }))
+    Ok(found.map(|finder| {
+        if mutant.judge.is_some() { format!("{finder}; NOT by the check in its `judge:` line") } else { finder }
+    }))
 }
 
-/// Hunts with seeds. What the guard inside the core finds is hunted again without the guard.
+/// Runs simulator seeds. If the core's guard detects the mutant, they run again with the guard disabled.
 fn by_rules(court: &Court, number: usize, silent: &[usize]) -> Result<Option<String>> {
     let seeds = Judge::Seeds(0..court.budget.seeds);
     let mut found = court.ask(&seeds, &[number])?;
@@ -80,7 +82,8 @@ fn by_rules(court: &Court, number: usize, silent: &[usize]) -> Result<Option<Str
         found = court.ask(&seeds, &[silent, &[number]].concat())?;
     }
     if found.is_none() {
-        found = first(court, &[ALL_SCENARIOS, ALL_TESTS], number)?.map(|finder| format!("{finder}; NOT by the rules"));
+        found = first(court, &[ALL_SCENARIOS, ALL_TESTS], number)?
+            .map(|finder| format!("{finder}; NOT by the simulator's invariants"));
     }
     Ok(found)
 }
@@ -99,7 +102,7 @@ fn options(words: &[String]) -> Result<(Budget, Vec<String>)> {
             "--seeds" => &mut budget.seeds,
             "--seconds" => &mut budget.seconds,
             "--jobs" => &mut budget.jobs,
-            _ if word.starts_with('-') => bail!("{word} is not understood\n{USAGE}"),
+            _ if word.starts_with('-') => bail!("unknown option {word}\n{USAGE}"),
             _ => {
                 names.push(word.clone());
                 continue;
@@ -122,7 +125,7 @@ fn read(root: &Path) -> Result<Vec<Mutant>> {
         let more = catalogue::read(&text);
         let more = more.map_err(|(line, what)| anyhow::anyhow!("{}:{line}: {what}", file.display()))?;
         if let Some(twice) = more.iter().find(|m| mutants.iter().any(|other| other.name == m.name)) {
-            bail!("there are two mutants {}", twice.name);
+            bail!("duplicate mutant {}", twice.name);
         }
         mutants.extend(more);
     }

@@ -1,5 +1,4 @@
-//! One mutant before one judge: scenarios, unit tests of the core, or seeds of the simulator.
-//! Not here: the copy they run in (graft.rs).
+//! Runs one check against a mutant: scenarios, the core's unit tests, or simulator seeds.
 
 use super::catalogue::Judge;
 use super::graft::VARIABLE;
@@ -9,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A judge that takes this much longer than a hunt may is in an endless loop.
+/// A check that exceeds its time budget by this much is assumed to be in an endless loop.
 const GRACE: Duration = Duration::from_secs(300);
-/// Ends the name of a finder if the guard inside the core saw the mistake first.
+/// The suffix of a result that the core's guard detected first.
 pub const GUARD: &str = ", by the guard)";
 
-/// The limits of a hunt.
+/// The limits of a simulator run.
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
     pub seeds: u64,
@@ -22,7 +21,7 @@ pub struct Budget {
     pub jobs: u64,
 }
 
-/// The programs that judge.
+/// The test executables built from the mutated code.
 #[derive(Debug)]
 pub struct Court {
     simulator: PathBuf,
@@ -32,10 +31,11 @@ pub struct Court {
 }
 
 impl Court {
-    /// Builds them in the copy. An `optimised` simulator pays only for long hunts.
+    /// Builds the executables in the workspace copy. An `optimised` simulator is worth its build time only for long
+    /// runs.
     ///
     /// # Errors
-    /// What cargo said when it does not build: a mutant must be code.
+    /// The mutated code does not compile. The error includes cargo's output.
     pub fn build(copy: &Path, budget: Budget, optimised: bool) -> Result<Court> {
         let target = copy.with_file_name("mutants-build");
         let cargo = |words: &str| {
@@ -48,7 +48,7 @@ impl Court {
         };
         let program = |said: String| {
             let path = said.rsplit_once('(').and_then(|(_, rest)| rest.split(')').next());
-            path.map(PathBuf::from).context("cargo does not say where the tests are")
+            path.map(PathBuf::from).context("cannot find the test executable in cargo's output")
         };
         // This builds the simulator too.
         let scenarios = program(cargo("test --no-run --package systole-sim --test scenarios")?)?;
@@ -82,10 +82,11 @@ impl Court {
         command
     }
 
-    /// Runs a judge with these mutants awake, up to its first objection. Gives what objected, as a `judge:` line names it.
+    /// Runs a check with the given mutants enabled, until its first failure. Returns what failed, in the syntax of a
+    /// `judge:` line.
     ///
     /// # Errors
-    /// A judge that does not run.
+    /// The check cannot be run.
     pub fn ask(&self, judge: &Judge, awake: &[usize]) -> Result<Option<String>> {
         let awake: Vec<String> = awake.iter().map(usize::to_string).collect();
         let log = self.simulator.with_file_name(format!("mutant-{}.log", awake.join("-")));
@@ -102,11 +103,11 @@ impl Court {
                 (None, Some(status)) if status.success() => break None,
                 (None, Some(status)) if status.code() == Some(101) => break Some("a panic".to_owned()),
                 (None, Some(status)) => bail!("{command:?} ended with {status}"),
-                (None, None) if Instant::now() > end => break Some("no end".to_owned()),
+                (None, None) if Instant::now() > end => break Some("a timeout".to_owned()),
                 (None, None) => std::thread::sleep(Duration::from_millis(20)),
             }
         };
-        child.kill().and_then(|()| child.wait()).context("cannot end the judge")?;
+        child.kill().and_then(|()| child.wait()).context("cannot stop the test process")?;
         Ok(finder)
     }
 }

@@ -1,5 +1,4 @@
 //! Builds the test programs of the workspace with cargo.
-//! Not here: running them (program.rs).
 
 use super::program::Program;
 use super::tiers::Tier;
@@ -43,13 +42,13 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(Program)) -> Result<(
 }
 
 fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(Program)) -> Result<()> {
-    // The lab admits tests while the processors have time, and does not count work of a lower priority.
+    // Build at low priority, so that the lab does not count the compiler's load when it admits tests.
     let mut command = Command::new("nice");
     command.args(["-n", "10"]).arg(root.join("packaging/rust.sh"));
     // Always the whole workspace: for a part of it cargo would build the libraries again, with fewer features.
     command.args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
     command.args(targets).current_dir(root).stdout(Stdio::piped());
-    let mut cargo = command.spawn().context("cargo does not start")?;
+    let mut cargo = command.spawn().context("cannot start cargo")?;
     // These start executables that cargo may still be linking.
     let mut with_processes = Vec::new();
     for line in BufReader::new(cargo.stdout.take().context("no output")?).lines() {

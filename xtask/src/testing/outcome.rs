@@ -1,5 +1,4 @@
 //! Counts tests as passed, failed or skipped, from the output of Rust's test harness.
-//! Not here: running them (program.rs).
 
 use std::fmt::Write;
 use std::process::ExitStatus;
@@ -59,16 +58,19 @@ impl Outcome {
         }
     }
 
+    /// Records a failure.
     pub fn fail(&mut self, name: String, output: String) {
         self.failed.push((name, output));
     }
 
+    /// Merges other results into these.
     pub fn add(&mut self, other: Outcome) {
         self.passed += other.passed;
         self.failed.extend(other.failed);
         self.skipped.extend(other.skipped);
     }
 
+    /// Returns whether no test has been recorded.
     pub fn is_empty(&self) -> bool {
         *self == Outcome::default()
     }

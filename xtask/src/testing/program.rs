@@ -1,5 +1,4 @@
 //! Lists and runs the tests of one test program.
-//! Not here: reading its results (outcome.rs).
 
 use super::outcome::Outcome;
 use crate::earlier::run;
@@ -33,10 +32,13 @@ pub struct TestList {
 }
 
 impl Program {
+    /// Returns whether the program's tests start real processes.
     pub fn starts_processes(&self) -> bool {
         STARTS_PROCESSES.iter().any(|directory| self.name.starts_with(directory))
     }
 
+    /// Lists the program's tests.
+    ///
     /// # Errors
     /// The program does not start.
     pub fn list(&self) -> Result<TestList> {

@@ -1,10 +1,10 @@
 //! Splits the ordinary tests between `make test` and `make test-full`, by the table in `xtask/tiers.txt`.
-//! Not here: tests marked `#[ignore]`, which name their make target themselves.
 
 use anyhow::{Context, Result, bail, ensure};
 
 const TABLE: &str = include_str!("../../tiers.txt");
 
+/// The set of tests that a make target runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tier {
     /// `make test`
@@ -46,6 +46,8 @@ impl Tier {
     }
 }
 
+/// Checks that every program in the table exists.
+///
 /// # Errors
 /// The table names a test program that is not among `programs`.
 pub fn check_programs(programs: &[&str]) -> Result<()> {
@@ -69,7 +71,7 @@ fn parse(table: &str) -> Result<Vec<Rule<'_>>> {
             ["both", prefix] => (&[Tier::Quick, Tier::Full], prefix),
             _ => bail!("xtask/tiers.txt: expected quick, full or both and a test name, found: {line}"),
         };
-        let program = heading.with_context(|| format!("xtask/tiers.txt: no [program] stands above: {line}"))?;
+        let program = heading.with_context(|| format!("xtask/tiers.txt: missing [program] heading before: {line}"))?;
         rules.push(Rule { program, prefix: prefix.trim_end_matches('*'), tiers });
     }
     Ok(rules)

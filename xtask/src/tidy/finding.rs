@@ -1,5 +1,4 @@
-//! What a rule has to say about one place.
-//! Not here: the rules.
+//! A violation of a project rule.
 
 use std::fmt;
 
@@ -8,18 +7,18 @@ use std::fmt;
 pub struct Finding {
     /// Path below the workspace, with slashes.
     pub path: String,
-    /// Counted from one.
+    /// The line number, starting at 1.
     pub line: usize,
-    /// What is there.
+    /// The description of the violation.
     pub what: String,
     /// Why the rule exists.
     pub why: &'static str,
-    /// What to do about it.
-    pub mend: String,
+    /// The suggested fix.
+    pub fix: String,
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}; why: {}; do: {}", self.path, self.line, self.what, self.why, self.mend)
+        write!(f, "{}:{}: {}; why: {}; fix: {}", self.path, self.line, self.what, self.why, self.fix)
     }
 }

@@ -1,5 +1,4 @@
-//! `cargo xtask tidy`: reads every source and text file of the workspace once and applies the rules to them.
-//! Here is the face: run, print, count. Not here: what a rule demands (rules/), how Rust is read (source.rs).
+//! `cargo xtask tidy`: checks every source and text file of the workspace against the project's rules.
 
 mod finding;
 mod rules;
@@ -14,10 +13,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use tree::Tree;
 
-/// Applies every rule to the tree below `root` and prints one line a finding.
+/// Applies every rule to the files under `root`, and prints one line per violation.
 ///
 /// # Errors
-/// Only when the tree cannot be read; findings are no errors but a non-zero exit status.
+/// The files cannot be read. Violations give a non-zero exit status instead.
 pub fn main(root: &Path) -> Result<ExitCode> {
     let tree = Tree::read(root)?;
     let findings = rules::all(&tree);

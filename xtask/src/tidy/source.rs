@@ -1,5 +1,5 @@
-//! Rust source as the rules need it: code without comments and literals, and which lines are tests.
-//! Not here: a parser. Words, braces and `use` trees are enough for every rule.
+//! A lightweight view of Rust source: code without comments and literals, imports, and which lines are tests. The rules
+//! need no full parser.
 
 mod mask;
 
@@ -8,12 +8,12 @@ mod tests;
 
 pub use mask::mask;
 
-/// One Rust file, prepared.
+/// An analysed Rust file.
 #[derive(Debug)]
 pub struct Source {
     /// The lines with comments, strings and characters blanked; columns as in the file.
     pub code: Vec<String>,
-    /// For each line: belongs to a test.
+    /// Whether each line belongs to a test.
     pub test: Vec<bool>,
     /// Paths brought in by `use`, spelled out, with the line of their `use`.
     pub uses: Vec<(usize, String)>,
@@ -34,7 +34,7 @@ impl Source {
         Source { uses: uses(&masked), code, test }
     }
 
-    /// The lines that are no tests, with their numbers from one.
+    /// Returns the non-test lines, numbered from 1.
     pub fn shipped(&self) -> impl Iterator<Item = (usize, &str)> {
         self.code
             .iter()

@@ -1,14 +1,13 @@
 //! All text files of the workspace, read once.
-//! Not here: anything about their content beyond lines.
 
 use super::source::Source;
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
 
-/// Directories that hold nothing written by hand. Test data is data: a capture or a fuzzer's find may hold any byte.
+/// Directories of generated files and test data, which may contain any bytes.
 const SKIPPED_DIRECTORIES: [&str; 6] = ["target", ".git", "vectors", "snapshots", "corpus", "dictionaries"];
-/// Endings of what people write; files without a dot are taken too (Makefile, run).
+/// The extensions of source files. Files without an extension, such as Makefile, are read too.
 const ENDINGS: [&str; 14] =
     ["rs", "md", "svg", "jsonl", "mutants", "toml", "sh", "service", "html", "css", "js", "yml", "8", "1"];
 
@@ -17,7 +16,7 @@ const ENDINGS: [&str; 14] =
 pub struct Tree {
     /// Sorted by path.
     pub files: Vec<File>,
-    /// What else lies there, by its path: pictures above all.
+    /// The paths of all other files, mostly images.
     pub others: Vec<String>,
 }
 
@@ -32,7 +31,7 @@ pub struct File {
 }
 
 impl Tree {
-    /// Reads everything below `root` that people write by hand.
+    /// Reads all source and text files under `root`.
     ///
     /// # Errors
     /// A directory or file that cannot be read, by name.
@@ -53,7 +52,7 @@ impl Tree {
         self.files.iter().any(|file| file.path == path) || self.others.iter().any(|other| other == path)
     }
 
-    /// Half of the Rust files have fewer lines; zero when there are none.
+    /// Returns the median length of the Rust files in lines, or 0 if there are none.
     pub fn median_rust_lines(&self) -> usize {
         let mut lines: Vec<usize> = self.rust().map(|(file, _)| file.text.lines().count()).collect();
         lines.sort_unstable();

@@ -1,4 +1,4 @@
-//! Entries that are whole, and each way of being not.
+//! Tests for valid and invalid catalogue entries.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{Judge, Mutant, read};
@@ -17,10 +17,10 @@ fn an_entry_says_where_it_goes() {
 
 #[test]
 fn what_is_gone_or_doubled_is_no_place() {
-    assert!(entry().place("if a > b {").unwrap_err().contains("any more"));
-    assert!(entry().place("if a >= b {} if a >= b {}").unwrap_err().contains("more than once"));
+    assert!(entry().place("if a > b {").unwrap_err().to_string().contains("not found"));
+    assert!(entry().place("if a >= b {} if a >= b {}").unwrap_err().to_string().contains("more than once"));
     let unmarked = Mutant { at: "if a >= b {".into(), ..entry() };
-    assert!(unmarked.place("if a >= b {").unwrap_err().contains("marks nothing"));
+    assert!(unmarked.place("if a >= b {").unwrap_err().to_string().contains("marks nothing"));
 }
 
 #[test]

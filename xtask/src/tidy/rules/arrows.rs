@@ -1,5 +1,5 @@
-//! Which of our crates may use which (docs/develop/architecture.md), read from the Cargo.toml files.
-//! Not here: third-party crates; cargo-deny watches those.
+//! Checks the dependencies between workspace crates against docs/develop/architecture.md. cargo-deny checks third-party
+//! crates.
 
 #[cfg(test)]
 mod tests;
@@ -8,9 +8,9 @@ use crate::tidy::finding::Finding;
 use crate::tidy::source::has_word;
 use crate::tidy::tree::{File, Tree};
 
-const WHY: &str = "each crate stays small and testable only while the arrows point one way";
+const WHY: &str = "one-way dependencies keep each crate small and testable";
 
-/// Directory of a crate and what of ours it may use. A crate that is not here is a finding.
+/// Each crate's directory, and the workspace crates that it may depend on. An unlisted crate is a violation.
 const ALLOWED: [(&str, &[&str]); 12] = [
     ("crates/core", &[]),
     ("crates/wire", &["systole-core"]),
@@ -38,13 +38,14 @@ const ALLOWED: [(&str, &[&str]); 12] = [
     ("fuzz", &["systole-core", "systole-wire", "systole-config", "systole-sys"]),
 ];
 
-/// Crates that the program uses from one subcommand only, and where that one lives; the manual from its tests alone.
+/// Crates that systole may use only under the given path.
 const FENCED: [(&str, &str); 3] = [
     ("systole_lab", "crates/systole/src/ctl/demo"),
     ("systole_sim", "crates/systole/src/ctl/rehearse"),
     ("systole_manual", "crates/systole/tests"),
 ];
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in &tree.files {
@@ -61,8 +62,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                     path: file.path.clone(),
                     line,
                     what: format!("uses {name}"),
-                    why: "laboratory and simulator must not reach the daemon",
-                    mend: format!("keep it below {home}"),
+                    why: "the daemon must not depend on the lab or the simulator",
+                    fix: format!("use it only under {home}"),
                 });
             }
         }
@@ -71,11 +72,15 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
 }
 
 fn manifest(directory: &str, file: &File, findings: &mut Vec<Finding>) {
-    let mut add = |line: usize, what: String, mend: String| {
-        findings.push(Finding { path: file.path.clone(), line, what, why: WHY, mend });
+    let mut add = |line: usize, what: String, fix: String| {
+        findings.push(Finding { path: file.path.clone(), line, what, why: WHY, fix });
     };
     let Some((_, allowed)) = ALLOWED.iter().find(|(crate_directory, _)| *crate_directory == directory) else {
-        add(1, "a crate without arrows".to_owned(), "add it to the table in xtask/src/tidy/rules/arrows.rs".to_owned());
+        add(
+            1,
+            "this crate has no list of allowed dependencies".to_owned(),
+            "add it to the table in xtask/src/tidy/rules/arrows.rs".to_owned(),
+        );
         return;
     };
     for (line, name) in dependencies(&file.text) {
@@ -85,7 +90,7 @@ fn manifest(directory: &str, file: &File, findings: &mut Vec<Finding>) {
                 line,
                 format!("{directory} uses {name}"),
                 format!(
-                    "remove it; allowed are: {}",
+                    "remove the dependency; allowed: {}",
                     if allowed.is_empty() { "none".into() } else { allowed.join(", ") }
                 ),
             );
@@ -95,9 +100,9 @@ fn manifest(directory: &str, file: &File, findings: &mut Vec<Finding>) {
         findings.push(Finding {
             path: file.path.clone(),
             line: 1,
-            what: "the workspace lints are not taken".to_owned(),
-            why: "a crate without them escapes the review that clippy does",
-            mend: "add [lints] with workspace = true".to_owned(),
+            what: "the crate does not inherit the workspace lints".to_owned(),
+            why: "clippy would not enforce the project's lints on it",
+            fix: "add [lints] with workspace = true".to_owned(),
         });
     }
 }
@@ -118,7 +123,7 @@ fn dependencies(text: &str) -> Vec<(usize, String)> {
                 inside = false;
             }
         } else if let Some((key, value)) = line.split_once('=') {
-            // A renamed package hides behind another key, also in a table of its own.
+            // A renamed dependency has its real name in `package`, either inline or in its own table.
             if let Some((_, renamed)) = line.split_once("package") {
                 found.extend(renamed.split('"').nth(1).map(|name| (index + 1, name.to_owned())));
             }

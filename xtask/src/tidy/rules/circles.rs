@@ -1,5 +1,4 @@
-//! How many rooms of a crate import each other in a circle. A room is a module with all that lies below it.
-//! Not here: the order of the crates (arrows.rs), and that of heart, hands and commands (walls.rs).
+//! Limits the size of import cycles within a crate. The unit is a component: a module together with its submodules.
 
 #[cfg(test)]
 mod tests;
@@ -10,14 +9,15 @@ use crate::tidy::source::Source;
 use crate::tidy::tree::Tree;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The core is held tighter: each file is a room, and only a rule and its types may know each other.
+/// The core has a stricter limit: each file is a component, and only a rule and its types may form a cycle.
 const CORE: &str = "crates/core";
 
-/// Files by their module, `peer::life` for example.
+/// Source files by module path.
 type Modules<'a> = BTreeMap<String, &'a Source>;
-/// For each room, the rooms that it imports.
+/// The components that each component imports.
 type Arrows = BTreeMap<String, BTreeSet<String>>;
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
     for (file, source) in tree.rust().filter(|(_, source)| source.shipped().next().is_some()) {
@@ -31,44 +31,50 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
 fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<Finding> {
     let mut arrows = Arrows::new();
     for module in modules.keys() {
-        arrows.entry(room(name, module)).or_default().extend(imports(module, modules).map(|other| room(name, &other)));
+        arrows
+            .entry(component(name, module))
+            .or_default()
+            .extend(imports(module, modules).map(|other| component(name, &other)));
     }
-    let reached: BTreeMap<_, _> = arrows.keys().map(|room| (room.as_str(), reached_from(room, &arrows))).collect();
+    let reached: BTreeMap<_, _> =
+        arrows.keys().map(|component| (component.as_str(), reached_from(component, &arrows))).collect();
     let most = match name {
         CORE => 3,
-        // Its files each add methods to the one `World`, and state that it holds. This circle may only shrink.
+        // The simulator's files all extend `World` with methods and state. This limit may only decrease.
         "crates/sim" => 22,
         _ => 4,
     };
     let mut findings = Vec::new();
-    for (room, reaches) in &reached {
-        let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(room));
+    for (component, reaches) in &reached {
+        let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(component));
         let circle: Vec<&str> = reaches.iter().copied().filter(back).collect();
-        if circle.len() > most && circle.first() == Some(room) {
+        if circle.len() > most && circle.first() == Some(component) {
             findings.push(Finding {
-                path: format!("{name}/src/{}.rs", room.replace("::", "/")),
+                path: format!("{name}/src/{}.rs", component.replace("::", "/")),
                 line: 1,
-                what: format!("{} rooms import each other in a circle: {}", circle.len(), circle.join(", ")),
-                why: "to follow one of them one has to read them all",
-                mend: "move the type that closes the circle to the file that owns it".to_owned(),
+                what: format!("{} modules form an import cycle: {}", circle.len(), circle.join(", ")),
+                why: "none of them can be understood without reading all the others",
+                fix: "move the type that closes the cycle to the module that owns it".to_owned(),
             });
         }
     }
     findings
 }
 
-/// The room of a module. Heart, hands and the commands have rooms of their own.
-fn room(name: &str, module: &str) -> String {
+/// Returns a module's component. Within the program's subsystems, each submodule is a component.
+fn component(name: &str, module: &str) -> String {
     let in_wing = module.split("::").next().is_some_and(|first| WINGS.contains(&first));
     let depth = if name == CORE { usize::MAX } else { 1 + usize::from(in_wing) };
     module.split("::").take(depth).collect::<Vec<_>>().join("::")
 }
 
-/// All that a room imports, directly or not.
-fn reached_from<'a>(room: &'a str, arrows: &'a Arrows) -> BTreeSet<&'a str> {
-    let (mut reached, mut next) = (BTreeSet::new(), vec![room]);
-    while let Some(room) = next.pop() {
-        next.extend(arrows.get(room).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)));
+/// Returns the components that one imports, directly or indirectly.
+fn reached_from<'a>(component: &'a str, arrows: &'a Arrows) -> BTreeSet<&'a str> {
+    let (mut reached, mut next) = (BTreeSet::new(), vec![component]);
+    while let Some(component) = next.pop() {
+        next.extend(
+            arrows.get(component).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)),
+        );
     }
     reached
 }
@@ -79,7 +85,7 @@ fn imports(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = String> 
     uses.filter_map(|(_, path)| home(path, modules))
 }
 
-/// What the `use` lines of a file name, from the root; and whether others find it there too, by `pub use`.
+/// Returns the crate-relative path of each import in a module, and whether it is re-exported.
 fn named(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = (bool, String)> {
     let source = modules.get(module);
     let uses = source.into_iter().flat_map(|source| source.uses.iter().filter(|(line, _)| !source.is_test(*line)));
@@ -97,7 +103,7 @@ fn from_root(module: &str, path: &str, modules: &Modules<'_>) -> Option<String> 
     while let Some(above) = rest.strip_prefix("super::") {
         (module, rest) = (module.rsplit_once("::").map_or("", |(parent, _)| parent), above);
     }
-    // A crate looks like a module of this file.
+    // An external crate has the same syntax as a child module, so check that the module exists.
     let first = rest.split("::").next()?;
     (rest != path || modules.contains_key(&join(module, first))).then(|| join(module, rest))
 }
@@ -106,7 +112,7 @@ fn join(module: &str, path: &str) -> String {
     if module.is_empty() { path.to_owned() } else { format!("{module}::{path}") }
 }
 
-/// The file in which a path ends, behind every `pub use`.
+/// Returns the module that defines a path, following re-exports.
 fn home(path: String, modules: &Modules<'_>) -> Option<String> {
     if modules.contains_key(&path) {
         return Some(path);

@@ -1,5 +1,4 @@
-//! Comments say the fact itself: no page and no source file that is not here, no number of a run that only its finder could repeat.
-//! Not here: links of documents (docs.rs).
+//! Rejects comments that cite a file outside the repository, or a simulator seed, instead of stating the fact.
 
 #[cfg(test)]
 mod tests;
@@ -9,38 +8,42 @@ use crate::tidy::source::{Source, has_word};
 use crate::tidy::tree::{File, Tree};
 
 const WHY: &str = "a reader of the code cannot look it up";
-/// Names of papers that lie nowhere in the repository.
+/// The names of documents that are not in the repository.
 const PAPERS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in &tree.files {
         for (index, line) in file.text.lines().enumerate() {
             let Some(comment) = comment(file, index, line) else { continue };
-            let mut add = |what: String, mend: &str| {
+            let mut add = |what: String, fix: &str| {
                 findings.push(Finding {
                     path: file.path.clone(),
                     line: index + 1,
                     what,
                     why: WHY,
-                    mend: mend.to_owned(),
+                    fix: fix.to_owned(),
                 });
             };
             for page in pages(comment).filter(|page| !is_here(tree, page)) {
-                add(format!("a comment cites {page}, which is not here"), "write the fact in its place");
+                add(
+                    format!("a comment cites {page}, which does not exist"),
+                    "correct the path, or state the fact itself",
+                );
             }
             for paper in PAPERS.iter().filter(|paper| has_word(comment, paper)) {
-                add(format!("a comment cites {paper}"), "write the fact in its place");
+                add(format!("a comment cites {paper}"), "state the fact itself");
             }
             if names_a_seed(comment) {
-                add("a comment names a seed".to_owned(), "say what went wrong; seeds that failed are in kept.rs");
+                add("a comment names a seed".to_owned(), "describe the failure instead");
             }
         }
     }
     findings
 }
 
-/// The comment of a line; in files that are no Rust what stands behind a `#`.
+/// Returns a line's comment. In files other than Rust and Markdown, that is a line starting with `#`.
 fn comment<'a>(file: &File, index: usize, line: &'a str) -> Option<&'a str> {
     match &file.rust {
         Some(source) => of_rust(source, index, line),
@@ -49,7 +52,7 @@ fn comment<'a>(file: &File, index: usize, line: &'a str) -> Option<&'a str> {
     }
 }
 
-/// From the `//` behind which the code of the line is empty.
+/// Returns the text from the first `//` that no code follows.
 fn of_rust<'a>(source: &Source, index: usize, line: &'a str) -> Option<&'a str> {
     let code = source.code.get(index)?;
     let ends = |at: &usize| code.get(*at..).is_some_and(|rest| rest.trim().is_empty());
@@ -70,7 +73,7 @@ fn is_here(tree: &Tree, page: &str) -> bool {
     tree.files.iter().any(|file| ends(&file.path) || file.path.contains(&format!("{page}-")))
 }
 
-/// That word with a number behind it.
+/// Returns whether the comment has the word "seed" followed by a number.
 fn names_a_seed(comment: &str) -> bool {
     let mut words = comment
         .split(|c: char| !c.is_alphanumeric() && !matches!(c, '_' | '='))

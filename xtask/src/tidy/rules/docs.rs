@@ -1,5 +1,4 @@
-//! Documentation that points somewhere must point at something: files, make targets, chores.
-//! Not here: whether prose is true, or links to other sites answer.
+//! Checks that local links and make targets in the documentation exist.
 
 #[cfg(test)]
 mod tests;
@@ -7,8 +6,9 @@ mod tests;
 use crate::tidy::finding::Finding;
 use crate::tidy::tree::{File, Tree};
 
-const WHY: &str = "a newcomer follows it, once";
+const WHY: &str = "readers stop trusting documentation with broken references";
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let targets = make_targets(tree);
     let mut findings = Vec::new();
@@ -22,7 +22,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
             if !fenced {
                 let missing = links(line).into_iter().filter(|link| !leads_somewhere(tree, file, link));
                 findings.extend(missing.map(|link| {
-                    finding(file, index, format!("the link to {link} leads nowhere"), "mend the path or write the page")
+                    finding(file, index, format!("broken link to {link}"), "correct the path or add the page")
                 }));
             }
             if let Some(target) = command(line, fenced, "make ").filter(|target| !targets.contains(target)) {
@@ -34,8 +34,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn finding(file: &File, index: usize, what: String, mend: &str) -> Finding {
-    Finding { path: file.path.clone(), line: index + 1, what, why: WHY, mend: mend.to_owned() }
+fn finding(file: &File, index: usize, what: String, fix: &str) -> Finding {
+    Finding { path: file.path.clone(), line: index + 1, what, why: WHY, fix: fix.to_owned() }
 }
 
 /// The targets of `[text](target)`.
@@ -63,7 +63,7 @@ fn leads_somewhere(tree: &Tree, file: &File, link: &str) -> bool {
     tree.has(&target) || tree.files.iter().any(|file| file.path.starts_with(&format!("{target}/")))
 }
 
-/// The word behind a command at the start of a fenced line or of a span of code.
+/// Returns the first argument of the command `name` at the start of a code block line or code span.
 fn command<'a>(line: &'a str, fenced: bool, name: &str) -> Option<&'a str> {
     let behind = if fenced {
         line.trim_start().trim_start_matches("$ ").strip_prefix(name)

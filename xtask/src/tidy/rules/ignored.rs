@@ -1,9 +1,9 @@
 //! Every `#[ignore]` test names the make target that runs it.
-//! Not here: running them (`cargo xtask test TARGET`), which selects tests by that name.
 
 use crate::tidy::finding::Finding;
 use crate::tidy::tree::Tree;
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let attributes: Vec<String> = test_targets(tree).map(|target| format!("#[ignore = \"make {target}\"]")).collect();
     let mut findings = Vec::new();
@@ -16,7 +16,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                     line: index + 1,
                     what: "no make target runs this ignored test".to_owned(),
                     why: "a test that is never run stops working unnoticed",
-                    mend: "write #[ignore = \"make TARGET\"], with a target whose recipe has $(RUN_TESTS)".to_owned(),
+                    fix: "write #[ignore = \"make TARGET\"], with a target whose recipe has $(RUN_TESTS)".to_owned(),
                 });
             }
         }

@@ -1,5 +1,4 @@
-//! The rules, one module a theme; each is a function from the tree to its findings.
-//! Not here: what format, clippy and cargo-deny check already.
+//! The rules, one per module. Each is a function from the file tree to its violations.
 
 mod arrows;
 mod circles;
@@ -17,7 +16,7 @@ mod words;
 use super::finding::Finding;
 use super::tree::Tree;
 
-/// Every finding of every rule, by place.
+/// Runs all rules, and sorts the violations by location.
 pub fn all(tree: &Tree) -> Vec<Finding> {
     let rules = [
         arrows::check,

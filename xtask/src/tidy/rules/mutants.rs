@@ -1,5 +1,4 @@
-//! Every mutant of the catalogue still has its one place in the code; one that has none tests nothing.
-//! Not here: whether it is found (`cargo xtask mutants`).
+//! Checks that every mutant in the catalogue still matches exactly one place in the code.
 
 #[cfg(test)]
 mod tests;
@@ -8,29 +7,30 @@ use crate::mutants::{DIRECTORY, catalogue};
 use crate::tidy::finding::Finding;
 use crate::tidy::tree::{File, Tree};
 
-const WHY: &str = "a mistake that cannot be made any more shows nothing about the judge";
+const WHY: &str = "a mutant that no longer applies tests nothing";
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let files = tree.files.iter().filter(|file| file.path.starts_with(DIRECTORY) && file.path.ends_with(".mutants"));
     files.flat_map(|file| in_file(tree, file)).collect()
 }
 
 fn in_file(tree: &Tree, file: &File) -> Vec<Finding> {
-    let finding = |line, what, mend: &str| Finding { path: file.path.clone(), line, what, why: WHY, mend: mend.into() };
+    let finding = |line, what, fix: &str| Finding { path: file.path.clone(), line, what, why: WHY, fix: fix.into() };
     let mutants = match catalogue::read(&file.text) {
         Ok(mutants) => mutants,
-        Err((line, what)) => return vec![finding(line, what, "see xtask/src/mutants/catalogue.rs")],
+        Err((line, what)) => return vec![finding(line, what.to_string(), "see xtask/src/mutants/catalogue.rs")],
     };
     let stale = mutants.iter().filter_map(|mutant| {
         let code = tree.files.iter().find(|other| other.path == mutant.file);
         let why = match code {
-            Some(code) => mutant.place(&code.text).err()?,
+            Some(code) => mutant.place(&code.text).err()?.to_string(),
             None => format!("there is no file {}", mutant.file),
         };
         Some(finding(
             mutant.line,
             format!("mutant {}: {why}", mutant.name),
-            "make the same mistake in the code of today",
+            "update the mutant to match the current code",
         ))
     });
     stale.collect()

@@ -1,5 +1,4 @@
 //! Phrases that make a sentence hard to read, in comments, messages and documents.
-//! Not here: leftovers of work (words.rs).
 
 use crate::tidy::finding::Finding;
 use crate::tidy::source::is_whole_word;
@@ -15,6 +14,7 @@ const PHRASES: [(&str, &str); 5] = [
 ];
 const WHY: &str = "such a sentence has to be read twice";
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     // Recordings keep the words of the version that made them.
@@ -24,10 +24,10 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
         for (index, line) in lines.iter().enumerate() {
             // A phrase may go on in the next line.
             let both = [line, lines.get(index + 1).copied().unwrap_or_default()].join(" ");
-            for (phrase, mend) in PHRASES {
+            for (phrase, fix) in PHRASES {
                 if both.match_indices(phrase).any(|(at, _)| at < line.len() && is_whole_word(&both, at, phrase)) {
-                    let (path, what) = (file.path.clone(), format!("{phrase:?} is here"));
-                    findings.push(Finding { path, line: index + 1, what, why: WHY, mend: mend.to_owned() });
+                    let (path, what) = (file.path.clone(), format!("found {phrase:?}"));
+                    findings.push(Finding { path, line: index + 1, what, why: WHY, fix: fix.to_owned() });
                 }
             }
         }
@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn a_phrase_is_found_once_in_any_case_and_across_lines() {
-        let code = "//! Fine.\n/// Whoever asks gets so\n/// many.\nconst A: &str = \"for want of it\";\n";
+        let code = "//! Fine.\n/// Of before comes so\n/// many.\nconst A: &str = \"for want of it\";\n";
         let files = [("a.rs", code), ("b.md", "Also many, but forty.\nAll but for one.\n"), ("c.jsonl", "whoever")];
         assert_eq!(places(&check(&tree(&files))), ["a.rs:2", "a.rs:2", "a.rs:4", "b.md:2"]);
     }

@@ -1,5 +1,4 @@
-//! No clock, no IO, no randomness in what core, wire and config ship; no hash order either.
-//! Not here: the rest of the workspace, which exists to do IO. Tests may read files.
+//! Rejects clocks, IO, randomness and hash ordering in core, wire and config. Tests are exempt.
 
 #[cfg(test)]
 mod tests;
@@ -12,7 +11,7 @@ const PURE: [&str; 3] = ["crates/core/src/", "crates/wire/src/", "crates/config/
 const WHY_IO: &str = "decisions and parsers must give the same output for the same input, in tests and replays";
 const WHY_HASH: &str = "the order of a hash table differs from run to run, and two nodes must decide alike";
 
-/// Paths that reach the outside, as `use` or in place.
+/// Forbidden paths, whether imported or written inline.
 const PATHS: [&str; 9] = [
     "std::fs",
     "std::io",
@@ -24,7 +23,7 @@ const PATHS: [&str; 9] = [
     "std::time::SystemTime",
     "std::time::UNIX_EPOCH",
 ];
-/// Words that do, wherever they come from; `std::net` itself is fine for its addresses.
+/// Forbidden names, from any module. `std::net` itself is allowed, for its address types.
 const WORDS: [&str; 28] = [
     "Instant",
     "SystemTime",
@@ -57,6 +56,7 @@ const WORDS: [&str; 28] = [
 ];
 const HASHES: [&str; 2] = ["HashMap", "HashSet"];
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| PURE.iter().any(|p| file.path.starts_with(p))) {
@@ -68,7 +68,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
             }
             findings.extend(HASHES.iter().filter(|word| has_word(code, word)).map(|word| hash(file, line, word)));
         }
-        // What braces hide from the lines: use std::{fs, io}.
+        // Catch grouped imports, such as `use std::{fs, io}`.
         for (line, path) in source.uses.iter().filter(|(line, _)| !source.is_test(*line) && !reported.contains(line)) {
             let banned = PATHS.iter().find(|banned| path == *banned || path.starts_with(&format!("{banned}::")));
             findings.extend(banned.map(|what| outside(file, *line, what)));
@@ -81,9 +81,9 @@ fn outside(file: &File, line: usize, what: &str) -> Finding {
     Finding {
         path: file.path.clone(),
         line,
-        what: format!("{what} in a crate without clock and IO"),
+        what: format!("{what} in a crate that must not use clocks or IO"),
         why: WHY_IO,
-        mend: "take the value as an argument and let crates/systole fetch it".to_owned(),
+        fix: "take the value as an argument and let crates/systole fetch it".to_owned(),
     }
 }
 
@@ -91,8 +91,8 @@ fn hash(file: &File, line: usize, what: &str) -> Finding {
     Finding {
         path: file.path.clone(),
         line,
-        what: format!("{what} in a crate that decides"),
+        what: format!("{what} in a crate that must be deterministic"),
         why: WHY_HASH,
-        mend: format!("use {}", what.replace("Hash", "BTree")),
+        fix: format!("use {}", what.replace("Hash", "BTree")),
     }
 }

@@ -1,5 +1,4 @@
-//! `unsafe` lives in systole-sys alone: every other crate root forbids it, and no other file says it.
-//! Not here: the SAFETY comments inside systole-sys, which clippy asks for.
+//! Confines `unsafe` to systole-sys: every other crate root must forbid it, and no other file may use it.
 
 #[cfg(test)]
 mod tests;
@@ -10,17 +9,18 @@ use crate::tidy::tree::Tree;
 
 const WHY: &str = "memory safety is reviewed in one small crate";
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| !file.path.starts_with("crates/sys/")) {
-        let mut add = |line: usize, what: &str, mend: &str| {
-            findings.push(Finding { path: file.path.clone(), line, what: what.into(), why: WHY, mend: mend.into() });
+        let mut add = |line: usize, what: &str, fix: &str| {
+            findings.push(Finding { path: file.path.clone(), line, what: what.into(), why: WHY, fix: fix.into() });
         };
         if is_crate_root(&file.path) && !source.code.iter().any(|line| line.trim() == "#![forbid(unsafe_code)]") {
             add(1, "the crate root does not forbid unsafe code", "add #![forbid(unsafe_code)] below the header");
         }
         for (index, _) in source.code.iter().enumerate().filter(|(_, code)| has_word(code, "unsafe")) {
-            add(index + 1, "unsafe outside of systole-sys", "give crates/sys a safe function that does it");
+            add(index + 1, "unsafe outside of systole-sys", "add a safe wrapper to crates/sys");
         }
     }
     findings

@@ -13,6 +13,7 @@ const FILE_MAX: usize = 400;
 /// The maximum length in lines of a function that is not a test.
 const FUNCTION_MAX: usize = 100;
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.rust.is_some() || file.path.ends_with(".sh")) {
@@ -23,7 +24,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 line: FILE_MAX + 1,
                 what: format!("the file has {lines} lines, {FILE_MAX} are allowed"),
                 why: "a file should be read in one go",
-                mend: "split it by theme".to_owned(),
+                fix: "split it by theme".to_owned(),
             });
         }
     }
@@ -34,7 +35,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 line: 1,
                 what: "the file does not open with //!".to_owned(),
                 why: "a reader should first learn what the file is for",
-                mend: "start it with a short summary".to_owned(),
+                fix: "start it with a short summary".to_owned(),
             });
         }
         functions(file, source, &mut findings);
@@ -58,7 +59,7 @@ fn functions(file: &File, source: &Source, findings: &mut Vec<Finding>) {
                 line: first + 1,
                 what: format!("fn {name} has {lines} lines, {FUNCTION_MAX} are allowed"),
                 why: "a function should fit on one screen",
-                mend: "give a part of it a name of its own".to_owned(),
+                fix: "extract part of it into a function".to_owned(),
             });
         }
     }

@@ -1,13 +1,13 @@
-//! The walls of the program: the commands may use heart, hands and the witness, and nothing else uses any of them.
-//! Not here: circles between rooms (circles.rs).
+//! Enforces the program's layering: only the commands may import heart, hands or the witness.
 
 use crate::tidy::finding::Finding;
 use crate::tidy::tree::Tree;
 
 const PROGRAM: &str = "crates/systole/src/";
-/// The parts of the program. All beside them is their common floor.
+/// The program's subsystems. All other modules are shared code.
 pub const WINGS: [&str; 4] = ["ctl", "hands", "heart", "witness"];
 
+/// Returns the violations of this rule.
 pub fn check(tree: &Tree) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust() {
@@ -20,8 +20,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
                 path: file.path.clone(),
                 line: *line,
                 what: format!("{own} uses {wing}"),
-                why: "one such import ties heart, hands and commands into a circle",
-                mend: "move what both need to the common floor, beside bridge.rs".to_owned(),
+                why: "this import would create a cycle between heart, hands and the commands",
+                fix: "move the shared code to a top-level module, next to bridge.rs".to_owned(),
             }));
         }
     }

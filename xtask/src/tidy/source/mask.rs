@@ -1,5 +1,4 @@
 //! Blanks comments, strings and character literals, so that a rule about code never trips over prose.
-//! Not here: what the code means.
 
 /// The text with every byte of a comment or literal replaced by a blank; line ends stay where they are.
 pub fn mask(text: &str) -> String {
@@ -33,7 +32,7 @@ fn literal_end(bytes: &[u8], at: usize) -> usize {
     (at + length).min(bytes.len())
 }
 
-/// The byte before is no part of a word, or is the `b` or `c` of `br"` and `cr"`.
+/// Returns whether `at` starts a word, or follows only the `b` or `c` prefix of a raw string.
 fn starts_word(bytes: &[u8], at: usize) -> bool {
     let is_word = |i: usize| bytes.get(i).is_some_and(|b| b.is_ascii_alphanumeric() || *b == b'_');
     match at.checked_sub(1) {
@@ -89,7 +88,7 @@ fn character(rest: &[u8]) -> usize {
     let text = std::str::from_utf8(rest.get(1..6.min(rest.len())).unwrap_or_default());
     let valid = match text {
         Ok(text) => text,
-        // The window cut a letter in two; what comes before the cut is enough.
+        // The slice ends inside a multi-byte character; the valid prefix is enough.
         Err(cut) => std::str::from_utf8(rest.get(1..1 + cut.valid_up_to()).unwrap_or_default()).unwrap_or_default(),
     };
     let mut letters = valid.chars();

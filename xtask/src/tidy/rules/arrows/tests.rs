@@ -1,4 +1,4 @@
-//! Tests of the arrows.
+//! Tests for the crate dependency rule.
 
 use super::check;
 use crate::tidy::testing::{places, tree};
@@ -6,13 +6,13 @@ use crate::tidy::testing::{places, tree};
 const LINTS: &str = "[lints]\nworkspace = true\n";
 
 #[test]
-fn an_arrow_that_is_listed_passes() {
+fn a_dependency_that_is_listed_passes() {
     let manifest = format!("{LINTS}[dependencies]\nsystole-core.workspace = true\nserde = \"1\"\n");
     assert_eq!(places(&check(&tree(&[("crates/wire/Cargo.toml", &manifest)]))), [""; 0]);
 }
 
 #[test]
-fn an_arrow_that_is_not_listed_is_found_however_it_is_written() {
+fn a_dependency_that_is_not_listed_is_found_however_it_is_written() {
     for dependency in [
         "[dependencies]\nsystole-sys.workspace = true\n",
         "[dependencies]\nsystole-sys = { path = \"../sys\" }\n",
@@ -28,7 +28,7 @@ fn an_arrow_that_is_not_listed_is_found_however_it_is_written() {
 }
 
 #[test]
-fn a_new_crate_must_state_its_arrows() {
+fn a_new_crate_must_state_its_dependencies() {
     assert_eq!(places(&check(&tree(&[("crates/new/Cargo.toml", LINTS)]))), ["crates/new/Cargo.toml:1"]);
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the circles.
+//! Tests for the import cycle rule.
 
 use super::check;
 use crate::tidy::testing::{places, tree};
