@@ -79,7 +79,7 @@ impl Picture {
 async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
     let (mut picture, group) = (Picture::default(), systole_core::GroupId(1));
     let service = Service { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
-    for expected in [None, Some("shop is starting for 12 s")] {
+    for expected in [None, Some("shop has been starting for 12 s")] {
         picture.list(Source::Job((group, 0)), vec![Detail::Service(service.clone())]);
         tokio::time::advance(std::time::Duration::from_secs(6)).await;
         assert_eq!(picture.told().findings.first().map(|finding| finding.text.as_str()), expected);

@@ -53,6 +53,7 @@ fn node(me: &str) -> Node {
     let (asker, mut asked) = channel::<Request>(8);
     let mut status = samples::status();
     status.node = name(me);
+    status.groups[0].name = Some("shop".into());
     status.nodes.iter_mut().for_each(|node| node.me = node.name == status.node);
     status.groups[0].here = if me == "alpha" { ClaimState::Running } else { ClaimState::Idle };
     let status = Arc::new(Mutex::new(status));

@@ -31,7 +31,7 @@ async fn an_agent_that_stumbles_or_says_yes_to_anything_has_switched_nothing_off
     let room = tempfile::tempdir().unwrap();
     let agent = room.path().join("fence_own");
     let device = switch(&format!("#@ fence beta {} password=hunter2", agent.display()));
-    assert!(device.look().await.unwrap_err().to_string().starts_with("there is no /"));
+    assert_eq!(device.look().await.unwrap_err().to_string(), format!("fence agent {} does not exist", agent.display()));
     for (script, expected) in [
         ("exit 0", "reports that the node is on"),
         ("if if", "exit code 2"),
