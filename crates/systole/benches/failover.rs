@@ -1,7 +1,6 @@
-//! `make bench-failover`: the command line of the comparison with other products.
-//! Not here: the comparison (failover/comparison.rs).
+//! Command line of `make bench-failover`, which compares Systole with other products. See failover/comparison.rs.
 #![forbid(unsafe_code)]
-// Its tests need a harness, which a bench has not: they run among those of tests/daemons.
+// A benchmark has no test harness, so its unit tests run as part of the daemon tests.
 #![cfg_attr(test, allow(dead_code, unused_imports))]
 
 #[path = "failover/comparison.rs"]
@@ -19,11 +18,11 @@ fn main() -> ExitCode {
     match options().and_then(|options| failover(&options, &Stop::on_signals()?)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
-            eprintln!("failover: not every run could be made; the same command makes the missing ones");
+            eprintln!("failover: some runs failed; repeat the command to retry them");
             ExitCode::FAILURE
         }
         Err(error) if error.is::<Interrupted>() => {
-            eprintln!("failover: interrupted; the same command goes on from here");
+            eprintln!("failover: interrupted; repeat the command to resume");
             ExitCode::FAILURE
         }
         Err(error) => {
@@ -43,24 +42,21 @@ fn options() -> Result<FailoverOptions> {
     let short = match form.as_str() {
         "short" => true,
         "whole" => false,
-        other => bail!("{other:?} is neither short nor whole\n{USAGE}"),
+        other => bail!("the first argument must be `short` or `whole`, not {other:?}\n{USAGE}"),
     };
     let report_only = take(&mut words, |word| word == "report").is_some();
     let runs = take(&mut words, |word| word.starts_with("runs="));
-    let runs = runs.map(|word| word.trim_start_matches("runs=").parse().context("runs= wants a number")).transpose()?;
-    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().context("the target directory has a name")?;
+    let runs = runs.map(|word| word.trim_start_matches("runs=").parse().context("runs= needs a number")).transpose()?;
+    let built = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().context("cannot find the target directory")?;
     let into = take(&mut words, |word| word.starts_with("into="));
     let place = match &into {
         Some(word) => PathBuf::from(word.trim_start_matches("into=")),
         None => built.join("failover"),
     };
-    // All runs use one build, whatever is built meanwhile.
+    // A copy of the program keeps a resumed comparison on the same build.
     let program = take(&mut words, |word| word.starts_with("program="));
     let program = program.as_deref().map_or(env!("CARGO_BIN_EXE_systole"), |word| word.trim_start_matches("program="));
-    // Only the whole comparison is published.
-    let published = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks/failover.md");
-    let complete = !short && words.is_empty() && runs.is_none() && into.is_none();
-    let document = if complete { published } else { place.join(format!("{form}.md")) };
+    let document = place.join(format!("{form}.md"));
     Ok(FailoverOptions {
         program: PathBuf::from(program),
         short,
@@ -72,7 +68,7 @@ fn options() -> Result<FailoverOptions> {
     })
 }
 
-/// Takes the first such word out.
+/// Removes and returns the first matching argument.
 fn take(words: &mut Vec<String>, wanted: impl Fn(&str) -> bool) -> Option<String> {
     let place = words.iter().position(|word| wanted(word))?;
     Some(words.remove(place))

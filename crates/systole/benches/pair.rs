@@ -1,9 +1,8 @@
-//! The figures of a real pair: two daemons on two machines of the lab, real Apache, a client with a browser and a sniffer.
-//! Prints one Markdown table; a whole run of a release build writes it into docs/benchmarks/pair.md too. Progress goes to
-//! standard error.
+//! Benchmarks a real pair in the lab, with Apache, an HTTP client and a packet sniffer. Prints a Markdown table to
+//! standard output, and the progress to standard error.
 //!
-//! Run as root: `cargo bench -p systole --bench pair`, or with names of chapters: `... -- moves beats`.
-//! Ends non-zero when something could not be measured. A bar that is missed is a line of the table, not an error.
+//! Run as root: `cargo bench -p systole --bench pair`, optionally with chapter names: `... -- moves beats`. Fails if
+//! something could not be measured, but not if a target is missed.
 #![forbid(unsafe_code)]
 
 #[path = "pair/addresses.rs"]
@@ -40,10 +39,6 @@ use figures::Figures;
 use std::process::ExitCode;
 use systole_lab::{Interrupted, Stop};
 
-/// What stands above the table in its page.
-const HEAD: &str = "# A pair of Systole\n\nWritten by `make bench`; what is measured, and how far to trust it: \
-                    [benchmarks](../benchmarks.md).\n\n";
-
 type Chapter = fn(&Stop, &mut Figures) -> Result<()>;
 
 const CHAPTERS: [(&str, Chapter); 7] = [
@@ -74,21 +69,13 @@ fn main() -> ExitCode {
         }
         eprintln!("pair: {name}");
         if let Err(error) = chapter(&stop, &mut figures) {
-            eprintln!("pair: {name} could not be measured to its end: {error:#}");
+            eprintln!("pair: cannot complete {name}: {error:#}");
             if error.is::<Interrupted>() {
                 return ExitCode::FAILURE;
             }
             whole = false;
         }
     }
-    let table = figures.markdown();
-    print!("{table}");
-    if whole && wanted.is_empty() && !cfg!(debug_assertions) {
-        let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/benchmarks/pair.md");
-        if let Err(error) = std::fs::write(&page, format!("{HEAD}{table}")) {
-            eprintln!("pair: cannot write {}: {error}", page.display());
-            return ExitCode::FAILURE;
-        }
-    }
+    print!("{}", figures.markdown());
     if whole { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,13 +1,12 @@
-//! `make bench-failover`: the same faults for Systole and for its peers, in one run, from one client's view.
-//! Here: what is asked for, and the versions of what is measured. Not here: the order (failover/plan.rs) and the running
-//! (failover/workers.rs), products (failover/peer.rs), faults (failover/scenario.rs), tables and plots (failover/report.rs).
+//! Applies the same faults to Systole and to other products, and measures the effect on a client.
+//! See plan.rs for the order of the runs, scenario.rs for the faults, peer.rs for the products and report.rs for the
+//! output.
 
 use anyhow::{Result, bail};
 use std::path::PathBuf;
 use std::process::Command;
 use systole_lab::Stop;
 
-mod bars;
 pub mod peer;
 mod plan;
 mod plot;
@@ -21,29 +20,29 @@ mod workers;
 use results::Results;
 use setup::Setup;
 
-/// What the command line chose.
+/// The command-line options.
 #[derive(Debug, Clone)]
 pub struct FailoverOptions {
     /// The program under test.
     pub program: PathBuf,
-    /// Below a quarter of an hour: few scenarios at the fast profile, one or two runs each.
+    /// Runs only the comparison that docs/benchmarks.md publishes.
     pub short: bool,
-    /// Products, profiles and scenarios by their words; what is not named of a kind is all of it.
+    /// Names of the products, profiles and scenarios to run. If none of a kind is named, all of that kind run.
     pub only: Vec<String>,
     /// Runs of each case; by default the plan's.
     pub runs: Option<u32>,
-    /// Raw results, one JSON object a line. Runs that stand there are not made again.
+    /// The raw results, as JSON lines. Runs that are already in this file are not repeated.
     pub results: PathBuf,
-    /// The document whose marked section becomes the report, plots beside it; or a new file.
+    /// The report to write. Its plots go into a directory beside it.
     pub document: PathBuf,
-    /// Only the report, from the results that are there.
+    /// Only writes the report, from the existing results.
     pub report_only: bool,
 }
 
-/// Runs what the results lack, and writes the report. True when every run could be made.
+/// Performs the missing runs and writes the report. Returns whether every run succeeded.
 ///
 /// # Errors
-/// Interrupted, nothing is left to run by these words, a product is not installed, or a file cannot be written.
+/// Fails if interrupted, if the options select nothing, if a product is not installed, or if a file cannot be written.
 pub fn failover(options: &FailoverOptions, stop: &Stop) -> Result<bool> {
     let plan = plan::plan(options)?;
     let mut results = Results::open(&options.results)?;
@@ -61,7 +60,7 @@ pub fn failover(options: &FailoverOptions, stop: &Stop) -> Result<bool> {
     Ok(whole)
 }
 
-/// Of the packages, as dpkg tells; of ours, its own.
+/// Returns the version of Systole, or of another product's Debian packages.
 fn version(setup: &Setup) -> String {
     let packages = setup.peer.packages();
     if packages.is_empty() {

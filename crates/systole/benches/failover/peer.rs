@@ -1,5 +1,4 @@
-//! A product on one machine: set up, started, asked, sent away, killed. Scenarios know nothing else of a product.
-//! Not here: the machine and its power; nor any measuring.
+//! The interface through which scenarios configure, start, query and stop a product on one node.
 
 use super::setup::{Peer, Setup};
 use anyhow::{Context, Result, bail, ensure};
@@ -12,56 +11,56 @@ mod keepalived;
 mod pacemaker;
 mod systole;
 
-/// One product on one machine. What it holds of processes dies with the machine.
+/// One product on one node. Its processes die with the node.
 pub trait Product: Debug {
-    /// Writes its files; the machine is on, nothing runs.
+    /// Writes the configuration. The node is powered on, and nothing runs yet.
     ///
     /// # Errors
     /// A file cannot be written.
     fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()>;
 
-    /// Starts it. Returns before it does anything.
+    /// Starts the product without waiting for it.
     ///
     /// # Errors
-    /// It does not start; its own words are in the error.
+    /// Fails with the product's output if it does not start.
     fn start(&mut self, node: &Node) -> Result<()>;
 
-    /// True when it runs and calls both machines healthy, so that a fault may come.
+    /// Returns whether the product reports both nodes as healthy.
     ///
     /// # Errors
-    /// It has ended, or cannot be asked.
+    /// Fails if the product has exited or cannot be queried.
     fn ready(&mut self, node: &Node) -> Result<bool>;
 
-    /// Sends the service to the other machine, in the way its manual gives. May return before or after it is there.
+    /// Requests a switchover as the product's manual describes. May return before it is complete.
     ///
     /// # Errors
-    /// It refuses.
+    /// Fails if the product refuses.
     fn leave(&mut self, node: &Node) -> Result<()>;
 
-    /// Takes back what [`Product::leave`] has left standing, a ban for example.
+    /// Undoes any lasting effect of [`Product::leave`], such as standby mode.
     ///
     /// # Errors
-    /// It refuses.
+    /// Fails if the product refuses.
     fn welcome(&mut self, _node: &Node) -> Result<()> {
         Ok(())
     }
 
-    /// Is this one of its processes? By name and command line.
+    /// Returns whether a process with this name and command line belongs to the product.
     fn owns(&self, name: &str, line: &str) -> bool;
 
-    /// The machine has lost its power.
+    /// Forgets the product's processes after a power failure.
     fn lost_power(&mut self);
 
-    /// What it said last, for an error.
+    /// Returns the end of the product's log, for error messages.
     fn words(&self, node: &Node) -> String;
 
-    /// The bytes of its log, where that is measured.
+    /// Returns the size of the product's log in bytes, or 0 if that is not measured.
     fn logged(&self) -> u64 {
         0
     }
 }
 
-/// The product of `setup`.
+/// Creates the driver for the product of `setup`.
 pub fn product(setup: &Setup) -> Box<dyn Product> {
     match setup.peer {
         Peer::Systole | Peer::SystoleWarm => Box::new(systole::Systole::default()),
@@ -71,7 +70,7 @@ pub fn product(setup: &Setup) -> Box<dyn Product> {
     }
 }
 
-/// Why `peer` cannot run here; nothing if it can.
+/// Returns a message if a program that `peer` needs is not installed.
 pub fn missing(peer: Peer) -> Option<String> {
     let files: &[&str] = match peer {
         Peer::Systole | Peer::SystoleWarm => &[],
@@ -84,7 +83,7 @@ pub fn missing(peer: Peer) -> Option<String> {
     Some(format!("{path} is missing: run `packaging/setup-test.sh failover`"))
 }
 
-/// The same signal to all of them, as one `kill` would.
+/// Sends a signal to all these processes at once.
 pub fn signal(pids: &[u32], signal: Signal) -> Result<()> {
     ensure!(systole_lab::signal(pids, signal), "there is no process to send {signal:?} to");
     Ok(())
@@ -101,8 +100,8 @@ fn tail(process: Option<&Process>) -> String {
     last_lines(&text, 25)
 }
 
-/// An error when the process is absent or has ended.
+/// Returns the process, or an error if it was not started or has exited.
 fn alive<'p>(process: &'p mut Option<Process>, what: &str) -> Result<&'p mut Process> {
     let process = process.as_mut().with_context(|| format!("{what} was not started"))?;
-    if process.running() { Ok(process) } else { bail!("{what} has ended by itself") }
+    if process.running() { Ok(process) } else { bail!("{what} exited unexpectedly") }
 }

@@ -1,5 +1,4 @@
-//! Which scenario is run for which product at which timings, how often, in which order, and how many at once.
-//! Not here: the running.
+//! Selects the cases to run, and decides their order, repetitions and parallelism.
 
 use super::FailoverOptions;
 use super::results::{Case, Results};
@@ -8,9 +7,16 @@ use super::setup::{Peer, Profile, Setup};
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 
-/// Of the short form; all products together stay below a quarter of an hour.
-const SHORT: &[&str] = &["power-cut", "daemon-killed", "service-killed", "planned"];
-/// Starting both machines and waiting until they are well, in seconds, about.
+/// The scenarios of the short comparison, each with its number of runs and the estimated seconds of one run.
+const SHORT: &[(&str, u32, u64)] = &[
+    ("power-cut", 3, 8),
+    ("one-way", 1, 25),
+    ("daemon-killed", 1, 28),
+    ("service-killed", 3, 13),
+    ("planned", 3, 7),
+    ("idle", 1, 13),
+];
+/// The estimated time to start both nodes and wait until they are healthy, in seconds.
 const START: u64 = 20;
 
 /// One case and its set-up.
@@ -20,41 +26,43 @@ pub struct Planned {
     pub setup: Setup,
     pub scenario: &'static Scenario,
     runs: u32,
+    /// The estimated duration of one run.
+    run_seconds: u64,
 }
 
 impl Planned {
-    /// Runs that the results do not have yet.
+    /// Returns the number of runs that the results do not have yet.
     pub fn lacking(&self, results: &Results) -> u32 {
         self.runs.saturating_sub(u32::try_from(results.done(&self.case)).unwrap_or(u32::MAX))
     }
 
-    /// What it has to be through with before the next begins: all that is timed, then each profile's observations.
+    /// Returns the stage of this case. Timed cases run first, then the parallel ones of each profile.
     fn stage(&self) -> (Company, Option<Profile>) {
         let company = self.company();
         (company, (company == Company::Others).then_some(self.setup.profile))
     }
 
-    /// What else may go on meanwhile.
+    /// Returns what may run in parallel with this case.
     pub fn company(&self) -> Company {
         self.scenario.company(self.setup.peer)
     }
 
-    /// How long its lacking runs take, about.
+    /// Estimates the duration of the missing runs.
     fn seconds(&self, results: &Results) -> u64 {
-        u64::from(self.lacking(results)) * self.scenario.seconds(&self.setup)
+        u64::from(self.lacking(results)) * self.run_seconds
     }
 
-    /// For the line of progress.
+    /// Describes a run for the progress output.
     pub fn title(&self, run: u32) -> String {
         let (peer, profile) = (self.setup.peer.title(), self.setup.profile.word());
         format!("{peer}, {profile}: {}, run {run} of {}", self.scenario.title, self.runs)
     }
 }
 
-/// Everything that the words want, stage by stage.
+/// Returns the cases that the options select, ordered by stage.
 ///
 /// # Errors
-/// A word is unknown, or the words together want nothing.
+/// Fails if a name is unknown, or if the selection is empty.
 pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
     let known = |word: &str| {
         scenario::find(word).is_some()
@@ -62,7 +70,7 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
             || Profile::ALL.iter().any(|profile| profile.word() == word)
     };
     if let Some(word) = options.only.iter().find(|word| !known(word)) {
-        bail!("{word:?} is no product, profile or scenario; there are:\n{}", words());
+        bail!("unknown product, profile or scenario {word:?}; choose from:\n{}", words());
     }
     let wanted = |kind: &[&str], word: &str| {
         let named = || options.only.iter().filter(|only| kind.contains(&only.as_str()));
@@ -71,39 +79,61 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
     let peers = Peer::ALL.map(Peer::word);
     let profiles = Profile::ALL.map(Profile::word);
     let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.word).collect();
-    let named = options.only.iter().any(|word| scenarios.contains(&word.as_str()));
+    let select = if options.short { short_case } else { whole_case };
     let mut plan = Vec::new();
     for scenario in scenario::ALL.iter().filter(|scenario| wanted(&scenarios, scenario.word)) {
         for peer in Peer::ALL.into_iter().filter(|peer| wanted(&peers, peer.word())) {
             for profile in peer.profiles().iter().filter(|profile| wanted(&profiles, profile.word())) {
-                let short = SHORT.contains(&scenario.word) && *profile == Profile::Fast;
-                let skipped = options.short && !named && !short;
-                let Some(setup) = scenario.setup(peer, *profile).filter(|_| !skipped) else { continue };
-                let case = Case { scenario: scenario.word.to_owned(), profile: *profile, peer };
-                let runs = options.runs.unwrap_or_else(|| runs(scenario, &setup, options.short));
-                plan.push(Planned { case, setup, scenario, runs });
+                if let Some(planned) = select(scenario, peer, *profile) {
+                    plan.push(Planned { runs: options.runs.unwrap_or(planned.runs), ..planned });
+                }
             }
         }
     }
     if plan.is_empty() {
-        bail!("these words together leave nothing to run");
+        bail!("this selection leaves nothing to run");
     }
-    // Stable. What is timed goes by set-up, so that each is started once; what is watched stays in the order of the
-    // scenarios, so that all products have the same one at the same time.
+    // Group timed cases by set-up, so that each pair is started once. The sort is stable, so parallel cases stay in
+    // scenario order, and all products run the same scenario at the same time.
     plan.sort_by_key(|planned| (planned.stage(), planned.stage().1.is_none().then_some(planned.setup)));
     Ok(plan)
 }
 
-/// What is soon over is made more often than long observations.
-fn runs(scenario: &Scenario, setup: &Setup, short: bool) -> u32 {
-    match (scenario.company(setup.peer), scenario.seconds(setup)) {
-        (Company::Alone, 0..=25) if short => 2,
-        (Company::Alone, 0..=25) => 3,
-        _ => 1,
+/// Returns a case of the short comparison, if it has this one. Every product gets a single Ethernet link.
+fn short_case(scenario: &'static Scenario, peer: Peer, profile: Profile) -> Option<Planned> {
+    let &(word, runs, run_seconds) = SHORT.iter().find(|(word, ..)| *word == scenario.word)?;
+    let included = match (profile, peer) {
+        (Profile::Default, Peer::Systole | Peer::Keepalived | Peer::Pacemaker) => true,
+        (Profile::Fast, Peer::SystoleWarm | Peer::Keepalived) => matches!(word, "power-cut" | "idle"),
+        _ => false,
+    };
+    if !included {
+        return None;
     }
+    let setup = Setup {
+        peer,
+        profile,
+        fastest: false,
+        failback: false,
+        serial: false,
+        ping: false,
+        quiet_week: false,
+        more_addresses: 0,
+    };
+    let case = Case { scenario: word.to_owned(), profile, peer };
+    Some(Planned { case, setup, scenario, runs, run_seconds })
 }
 
-/// The parts of a plan that follow one another, each with the number of labs that it may have at once.
+/// Returns a case of the whole comparison, if the scenario applies. Quick timed cases run three times.
+fn whole_case(scenario: &'static Scenario, peer: Peer, profile: Profile) -> Option<Planned> {
+    let setup = scenario.setup(peer, profile)?;
+    let run_seconds = scenario.seconds(&setup);
+    let runs = if scenario.company(peer) == Company::Alone && run_seconds <= 25 { 3 } else { 1 };
+    let case = Case { scenario: scenario.word.to_owned(), profile, peer };
+    Some(Planned { case, setup, scenario, runs, run_seconds })
+}
+
+/// Returns the consecutive stages of a plan, each with the number of labs that may run in parallel.
 pub fn stages(plan: &[Planned], cores: usize) -> impl Iterator<Item = (usize, &[Planned])> {
     plan.chunk_by(|one, next| one.stage() == next.stage()).filter_map(move |stage| {
         let (company, profile) = stage.first()?.stage();
@@ -111,29 +141,29 @@ pub fn stages(plan: &[Planned], cores: usize) -> impl Iterator<Item = (usize, &[
     })
 }
 
-/// Of this machine.
+/// Returns the number of cores of this machine.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// How many labs there are side by side.
+/// Returns the number of labs that may run in parallel.
 pub fn abreast(company: Company, profile: Option<Profile>, cores: usize) -> usize {
     let labs = match (company, profile) {
         (Company::Alone, _) => 1,
-        // A beat that comes 20 ms late on busy processors would count against its product.
+        // A heartbeat that a busy core delays by 20 ms would count against its product.
         (Company::Scripts, _) | (_, Some(Profile::Fast)) => cores,
         (Company::Others, _) => cores * 5 / 2,
     };
     labs.clamp(1, Peer::ALL.len())
 }
 
-/// What a worker with a lab of set-up `own` does next: the first that it can do there, or else the first of all.
+/// Takes the first waiting case that fits the worker's current set-up `own`, or else the first of all.
 pub fn next<'p>(waiting: &mut Vec<&'p Planned>, own: Option<Setup>) -> Option<&'p Planned> {
     let place = waiting.iter().position(|planned| Some(planned.setup) == own).unwrap_or(0);
     (place < waiting.len()).then(|| waiting.remove(place))
 }
 
-/// How long what is lacking takes, about, for a person.
+/// Formats the estimated duration of the missing runs.
 pub fn duration(plan: &[Planned], results: &Results) -> String {
     match minutes(plan, results, cores()) {
         minutes @ 0..90 => format!("{minutes} min"),
@@ -146,7 +176,7 @@ fn minutes(plan: &[Planned], results: &Results, cores: usize) -> u64 {
     seconds.sum::<u64>().div_ceil(60)
 }
 
-/// Cases spread evenly, as each free lab takes the next. A single case is never split.
+/// Estimates a stage's duration, assuming that cases spread evenly over the labs. A single case is never split.
 fn stage_seconds(abreast: usize, stage: &[Planned], results: &Results) -> u64 {
     let lacking: Vec<&Planned> = stage.iter().filter(|planned| planned.lacking(results) > 0).collect();
     let setups: BTreeSet<Setup> = lacking.iter().map(|planned| planned.setup).collect();

@@ -1,35 +1,32 @@
-//! Plots as SVG: for each profile the outages of all products side by side, the time with two holders, and the moves that
-//! nothing asked for, on logarithmic scales.
-//! Not here: which values; the scenarios say what they show.
+//! Draws SVG bar charts of outages, split brains and needless moves for each profile, on logarithmic scales.
 
-use super::bars::{median, values};
 use super::report::number;
-use super::results::Results;
+use super::results::{Results, median, values};
 use super::scenario::{self, Scenario};
 use super::setup::{Peer, Profile};
 use std::fmt::Write as _;
 
-/// Left edge of the bars, their longest, and the height of one.
+/// The left edge, maximum length and height of the bars.
 const LEFT: f64 = 280.0;
 const LONGEST: f64 = 560.0;
 const BAR: f64 = 13.0;
 /// Powers of ten on a scale.
 const DECADES: f64 = 5.0;
 
-/// What one plot shows.
+/// The quantity that one plot shows.
 struct Kind {
     value: &'static str,
     title: &'static str,
     unit: &'static str,
-    /// Where the scale begins.
+    /// The lower end of the scale.
     least: f64,
 }
 
 const KINDS: [Kind; 4] = [
     Kind { value: "outage_s", title: "longest outage", unit: " s", least: 0.001 },
-    Kind { value: "two_s", title: "two holders of the address at once", unit: " s", least: 0.001 },
-    Kind { value: "moves", title: "moves although nothing had failed", unit: "", least: 0.1 },
-    Kind { value: "cut_to_last_s", title: "from the power cut to the last address", unit: " s", least: 0.001 },
+    Kind { value: "two_s", title: "duration of the split brain", unit: " s", least: 0.001 },
+    Kind { value: "moves", title: "needless moves", unit: "", least: 0.1 },
+    Kind { value: "cut_to_last_s", title: "from the power failure to the last address", unit: " s", least: 0.001 },
 ];
 
 /// One bar.
@@ -39,9 +36,9 @@ struct Entry {
     middle: f64,
     least: f64,
     most: f64,
-    /// At the timings of this plot, and not at its default.
+    /// Whether the product was measured at this plot's profile, and not at its default one.
     own: bool,
-    /// In some run it lasted for longer than anybody looked.
+    /// Whether the outage outlasted the observation in any run.
     open: bool,
 }
 
@@ -121,12 +118,12 @@ fn draw(title: &str, kind: &Kind, groups: &[(&str, Vec<Entry>)]) -> String {
     text
 }
 
-/// Name, bar to the median, line from the smallest to the largest value, figure.
+/// Draws a label, a bar up to the median, a line from minimum to maximum, and the value.
 fn bar(entry: &Entry, kind: &Kind, y: f64) -> String {
     let Entry { name, colour, .. } = entry;
     let [end, low, high] = [entry.middle, entry.least, entry.most].map(|value| place(value, kind.least));
     let (centre, base) = (y + BAR / 2.0, y + BAR - 2.0);
-    let end_seen = if entry.open { ", no end seen" } else { "" };
+    let end_seen = if entry.open { ", no recovery" } else { "" };
     format!(
         "<text x=\"{}\" y=\"{base}\" text-anchor=\"end\">{name}</text><rect x=\"{LEFT}\" y=\"{y}\" width=\"{:.1}\" \
          height=\"{BAR}\" fill=\"{colour}\"/><line x1=\"{low:.1}\" y1=\"{centre}\" x2=\"{high:.1}\" y2=\"{centre}\" \
@@ -138,8 +135,7 @@ fn bar(entry: &Entry, kind: &Kind, y: f64) -> String {
     )
 }
 
-/// Where a value ends, on the logarithmic scale that begins with `least`; what is below it begins and what is above it
-/// ends there.
+/// Returns the x coordinate of a value, clamped to the logarithmic scale that begins at `least`.
 fn place(value: f64, least: f64) -> f64 {
     let part = (value.max(least) / least).log10() / DECADES;
     LEFT + LONGEST * part.clamp(0.0, 1.0)

@@ -1,6 +1,4 @@
-//! The raw results: one JSON object a line, appended as soon as a run is over, so that a broken-off comparison goes on
-//! where it was.
-//! Not here: medians and words; those are the report's.
+//! Stores the raw results as JSON lines. Each run is appended at once, so that an interrupted comparison can resume.
 
 use super::setup::{Peer, Profile};
 use anyhow::{Context, Result};
@@ -10,7 +8,7 @@ use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// What was run: product, timings, scenario by its word.
+/// A combination of scenario, profile and product.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Case {
     pub scenario: String,
@@ -23,22 +21,23 @@ pub struct Case {
 pub struct Record {
     #[serde(flatten)]
     pub case: Case,
-    /// From 1.
+    /// The number of the run, starting at 1.
     pub run: u32,
     /// Seconds since 1970.
     pub at: u64,
-    /// Program and version, or Debian packages and theirs.
+    /// The version of the product.
     pub version: String,
     /// Load of the last minute when the run began.
     pub load: f64,
-    /// What was measured, by name; the unit is the end of the name. Where `error` says why nothing was, empty or [`RESTLESS`].
+    /// The measurements by name; each name ends with its unit. After an error, this is empty or has only [`RESTLESS`].
     pub values: BTreeMap<String, f64>,
     /// Why nothing was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// For so long a product was waited for that never came to rest before the fault: that is its result.
+/// The name of the value that records how long a product was awaited that never became stable. That counts as its
+/// result.
 pub const RESTLESS: &str = "restless_s";
 
 impl Record {
@@ -47,7 +46,7 @@ impl Record {
     }
 }
 
-/// The file, open for more.
+/// The results file and its records.
 #[derive(Debug)]
 pub struct Results {
     path: PathBuf,
@@ -55,10 +54,10 @@ pub struct Results {
 }
 
 impl Results {
-    /// Reads what is there; a last line that a killed run left half written is passed over.
+    /// Reads the existing results, and removes an incomplete last line left by a killed run.
     ///
     /// # Errors
-    /// The file cannot be read, or is no file of results.
+    /// Fails if the file cannot be read or parsed.
     pub fn open(path: &Path) -> Result<Results> {
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
@@ -69,22 +68,22 @@ impl Results {
         let (lines, rest) = text.split_at(whole);
         let parse = |(number, line): (usize, &str)| {
             serde_json::from_str(line).with_context(|| {
-                format!("{}, line {}: no result; move the file away to begin anew", path.display(), number + 1)
+                format!("{}, line {}: invalid result; move the file away to start again", path.display(), number + 1)
             })
         };
         let records = lines.lines().enumerate().map(parse).collect::<Result<_>>()?;
         if !rest.is_empty() {
-            std::fs::write(path, lines).with_context(|| format!("cannot mend {}", path.display()))?;
+            std::fs::write(path, lines).with_context(|| format!("cannot repair {}", path.display()))?;
         }
         Ok(Results { path: path.to_owned(), records })
     }
 
-    /// How many runs of this case have an end; one that failed is run again.
+    /// Counts the completed runs of a case. Failed runs do not count, so they are repeated.
     pub fn done(&self, case: &Case) -> usize {
         self.records.iter().filter(|record| record.case == *case && record.is_final()).count()
     }
 
-    /// Writes it down before anything else happens.
+    /// Appends a record to the file.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -99,6 +98,23 @@ impl Results {
         self.records.push(record);
         Ok(())
     }
+}
+
+/// Returns one measurement of all runs of a case, sorted.
+pub fn values(results: &Results, peer: Peer, profile: Profile, scenario: &str, value: &str) -> Vec<f64> {
+    let case = Case { scenario: scenario.to_owned(), profile, peer };
+    let runs = results.records.iter().filter(|record| record.case == case);
+    let mut found: Vec<f64> = runs.filter_map(|record| record.values.get(value).copied()).collect();
+    found.sort_by(f64::total_cmp);
+    found
+}
+
+/// Returns the median of sorted values, if there are any.
+pub fn median(sorted: &[f64]) -> Option<f64> {
+    let last = sorted.len().checked_sub(1)?;
+    let low = sorted.get(last / 2)?;
+    let high = sorted.get(last.div_ceil(2))?;
+    Some((low + high) / 2.0)
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Two machines with one product on them, the client's eyes, and the waits that scenarios share.
-//! Not here: faults and figures.
+//! Two lab nodes that run one product, a client, and the waits that the scenarios share.
 
 use super::peer::{self, Product};
 use super::scenario::Company;
@@ -9,19 +8,19 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use systole_lab::{CARDS, Logs, NAMES, Node, Pair, Prober, Process, Side, Stop, Wiring};
 
-/// The time between two connections, where milliseconds count.
+/// The interval between client requests in timed scenarios.
 const PERIOD: Duration = Duration::from_millis(2);
-/// And where several labs share the processors.
+/// The interval between client requests when several labs run in parallel.
 const PERIOD_BESIDE: Duration = Duration::from_millis(10);
-/// The service is back after this many good pages in a row from one machine.
+/// The service counts as recovered after this many consecutive responses from one node.
 const STEADY: usize = 100;
-/// Longer than any start that ends well: initdead, a cluster that elects; and for each address that a script adds.
-const PATIENCE: Duration = Duration::from_secs(180);
-/// Longer than any takeover.
+/// The timeout for a pair to become healthy. It exceeds initdead and Pacemaker's election.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
+/// The timeout for a failover.
 const TAKEOVER: Duration = Duration::from_secs(60);
-const PATIENCE_PER_ADDRESS: Duration = Duration::from_millis(500);
+const START_TIMEOUT_PER_ADDRESS: Duration = Duration::from_millis(500);
 
-/// A product did not come to rest before anything was done to it.
+/// The error when a product does not become stable before the fault.
 #[derive(Debug)]
 pub struct Restless {
     pub within: Duration,
@@ -51,12 +50,12 @@ pub struct Member {
 
 impl Logs for Member {
     fn logs(&self) -> String {
-        format!("--- last words on {}\n{}\n", self.node.name(), self.product.words(&self.node))
+        format!("--- end of the log on {}\n{}\n", self.node.name(), self.product.words(&self.node))
     }
 }
 
 impl Room {
-    /// Both machines on, the product started on both. Not settled yet.
+    /// Powers both nodes on and starts the product, without waiting for it.
     ///
     /// # Errors
     /// Interrupted, or the machines or the product cannot be set up.
@@ -76,7 +75,7 @@ impl Room {
         Ok(room)
     }
 
-    /// Starts what runs after a machine was switched on.
+    /// Starts the programs that a node runs at boot.
     pub fn start(&mut self, which: Side) -> Result<()> {
         let served = self.setup.peer == Peer::Keepalived;
         let member = self.pair.at_mut(which);
@@ -86,7 +85,7 @@ impl Room {
         member.product.start(&member.node)
     }
 
-    /// Pulls the mains plug. Gives the moment of silence.
+    /// Cuts a node's power, and returns the time of the cut.
     pub fn power_cut(&mut self, which: Side) -> Result<Instant> {
         let member = self.pair.at_mut(which);
         let at = member.node.power_cut()?;
@@ -94,7 +93,7 @@ impl Room {
         Ok(at)
     }
 
-    /// Switches on and starts. Gives the moment of the first.
+    /// Powers a node on and starts the product. Returns the time of the power-on.
     pub fn power_on(&mut self, which: Side) -> Result<Instant> {
         let at = Instant::now();
         self.pair.at_mut(which).node.power_on()?;
@@ -102,8 +101,8 @@ impl Room {
         Ok(at)
     }
 
-    /// The machine is switched off, and on again when the other serves: whatever a scenario did to it is over. No real
-    /// machine starts within a deadtime, and Heartbeat leaves the service to nobody when one does.
+    /// Resets a node after a scenario. It stays off until the peer has taken over: no real machine boots within
+    /// deadtime, and Heartbeat leaves the service down if one does.
     pub fn power_cycle(&mut self, which: Side) -> Result<()> {
         let at = self.power_cut(which)?;
         self.steady(at, Some(which.other()), TAKEOVER)?;
@@ -116,11 +115,11 @@ impl Room {
         member.node.pids(|seen| member.product.owns(&seen.name, &seen.line))
     }
 
-    /// Switches on what is off, and waits until the product calls both machines well, one machine alone holds the address, and its pages come
-    /// steadily. The client begins anew with what it remembers.
+    /// Powers all nodes on, restarts the client, and waits until the product is healthy and exactly one node serves
+    /// steadily. Returns that node.
     ///
     /// # Errors
-    /// Interrupted, or it did not come; the last words of both are in the error.
+    /// Fails if interrupted or after a timeout. The error includes the end of both logs.
     pub fn settled(&mut self, company: Company) -> Result<Side> {
         for which in Side::BOTH {
             if !self.pair.at_mut(which).node.is_on() {
@@ -133,9 +132,10 @@ impl Room {
         let from = Instant::now();
         let mut why = String::new();
         let mut asked: Option<Instant> = None;
-        let patience = PATIENCE + PATIENCE_PER_ADDRESS * u32::try_from(self.setup.more_addresses).unwrap_or(u32::MAX);
-        let found = stop.until(patience, || {
-            // Tools are processes: not asked all the time, so that the asking does not become the load.
+        let timeout =
+            START_TIMEOUT + START_TIMEOUT_PER_ADDRESS * u32::try_from(self.setup.more_addresses).unwrap_or(u32::MAX);
+        let found = stop.until(timeout, || {
+            // Each status query starts a process, so limit their rate to keep the load low.
             if asked.is_some_and(|at| at.elapsed() < Duration::from_millis(200)) {
                 return Ok(None);
             }
@@ -145,14 +145,14 @@ impl Room {
         });
         match found {
             Ok(Some(owner)) => Ok(owner),
-            Ok(None) => Err(Restless { within: patience, why: format!("{why}\n{}", self.pair.logs()) }.into()),
+            Ok(None) => Err(Restless { within: timeout, why: format!("{why}\n{}", self.pair.logs()) }.into()),
             Err(error) if error.is::<systole_lab::Interrupted>() => Err(error),
             Err(error) => bail!("{error:#}\n{}", self.pair.logs()),
         }
     }
 
     fn all_well(&mut self, from: Instant, why: &mut String) -> Result<Option<Side>> {
-        // First, because some are told what to run only when they run.
+        // Call this first, because it also loads Pacemaker's resources.
         for Member { product, node } in self.pair.both_mut() {
             if !product.ready(node)? {
                 *why = format!("{} is not ready", node.name());
@@ -165,19 +165,19 @@ impl Room {
             return Ok(None);
         };
         if self.setup.failback && owner != Side::Alpha {
-            "the service has not come home".clone_into(why);
+            "the service has not failed back".clone_into(why);
             return Ok(None);
         }
-        "pages do not come steadily".clone_into(why);
+        "the service does not respond steadily".clone_into(why);
         Ok(self.pair.prober.look(|seen| seen.steady(from, owner.name(), STEADY)).then_some(owner))
     }
 
-    /// The client stops asking, until the pair is settled again: what is on the network now is the product's own.
+    /// Stops the client until the next call of `settled`, so that all network traffic is the product's.
     pub fn rest(&mut self) {
         self.pair.prober = Prober::default();
     }
 
-    /// Waits until pages come steadily since `from`, from `who` or, without, from anybody. False after `limit`.
+    /// Waits for steady responses since `from`, from `who` or from any node. Returns false after `limit`.
     ///
     /// # Errors
     /// Interrupted.
@@ -193,7 +193,7 @@ impl Room {
         Ok(found.is_some())
     }
 
-    /// Busy processes on both machines, `per_core` for each core of this host together, until dropped.
+    /// Starts `per_core` busy processes for each core of the host, spread over both nodes. They end when dropped.
     ///
     /// # Errors
     /// One cannot be started.

@@ -1,5 +1,4 @@
-//! What a pair of the comparison is: which product, at which timings, on how many media, with how many addresses.
-//! Not here: how a product is told so; that is peer/.
+//! The set-up of a pair in the comparison: product, timers, links and addresses.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -16,21 +15,21 @@ pub enum Peer {
     SystoleWarm,
     /// Heartbeat 3.0.6; address and Apache move together.
     Heartbeat,
-    /// Apache runs on both machines, and a script of keepalived looks at it.
+    /// Apache runs on both nodes, and a keepalived script tracks it.
     Keepalived,
     /// Pacemaker on Corosync; address and Apache as OCF agents in one group.
     Pacemaker,
 }
 
-/// How fast a product is told to be.
+/// A set of timers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Profile {
     /// keepalive 2 s, deadtime 10 s.
     Tutorial,
-    /// keepalive 200 ms, deadtime 2 s; or what the product does when it is told nothing.
+    /// keepalive 200 ms and deadtime 2 s, or another product's defaults.
     Default,
-    /// keepalive 10 ms; or the fastest with which the product holds together.
+    /// keepalive 10 ms, or the shortest timers at which another product is stable.
     Fast,
 }
 
@@ -39,11 +38,11 @@ pub enum Profile {
 pub struct Setup {
     pub peer: Peer,
     pub profile: Profile,
-    /// Ours beats each 5 ms; the others are at their fastest at `Fast`.
+    /// Systole sends a heartbeat every 5 ms. The other products have nothing faster than `Fast`.
     pub fastest: bool,
-    /// Does the service go back to the first machine by itself?
+    /// Whether the service fails back to the first node automatically.
     pub failback: bool,
-    /// Ethernet and, where the product knows it, a serial line; or Ethernet alone.
+    /// Whether there is a serial link in addition to Ethernet.
     pub serial: bool,
     /// The client is a ping node: the node that reaches it serves.
     pub ping: bool,
@@ -54,14 +53,14 @@ pub struct Setup {
 }
 
 impl Peer {
-    /// What is measured here; the others are there to be compared.
+    /// Returns whether this is a variant of Systole.
     pub fn is_ours(self) -> bool {
         matches!(self, Peer::Systole | Peer::SystoleWarm)
     }
 
     pub const ALL: [Peer; 5] = [Peer::Systole, Peer::SystoleWarm, Peer::Heartbeat, Peer::Keepalived, Peer::Pacemaker];
 
-    /// As the command line and the results spell it.
+    /// Returns the name on the command line and in the results.
     pub fn word(self) -> &'static str {
         match self {
             Peer::Systole => "systole",
@@ -72,7 +71,7 @@ impl Peer {
         }
     }
 
-    /// As the tables name it.
+    /// Returns the label in the report.
     pub fn title(self) -> &'static str {
         match self {
             Peer::Systole => "Systole",
@@ -83,7 +82,7 @@ impl Peer {
         }
     }
 
-    /// Profiles that mean something different to it.
+    /// Returns the profiles that this product has settings for.
     pub fn profiles(self) -> &'static [Profile] {
         match self {
             Peer::Systole | Peer::SystoleWarm | Peer::Heartbeat => {
@@ -93,12 +92,13 @@ impl Peer {
         }
     }
 
-    /// It runs a program for each address; the others tell the kernel themselves.
+    /// Returns whether the product runs a script for each address, instead of using netlink.
     pub fn runs_scripts(self) -> bool {
         matches!(self, Peer::Heartbeat | Peer::Pacemaker)
     }
 
-    /// It beats over a serial line too. Heartbeat's whole beats of every 10 ms are more than any line carries.
+    /// Returns whether the product can use a serial link. Legacy heartbeats every 10 ms exceed any serial link's
+    /// capacity.
     pub fn has_serial(self, profile: Profile) -> bool {
         match self {
             Peer::Systole | Peer::SystoleWarm => true,
@@ -136,7 +136,7 @@ impl Setup {
         std::iter::once(ADDRESS).chain(self.crowd())
     }
 
-    /// The others alone.
+    /// Returns the additional addresses.
     pub fn crowd(&self) -> BTreeSet<Ipv4Addr> {
         let part = |number: usize| u8::try_from(1 + number).unwrap_or(u8::MAX);
         (0..self.more_addresses).map(|number| Ipv4Addr::new(10, 9, part(number / 250), part(number % 250))).collect()

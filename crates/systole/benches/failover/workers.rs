@@ -1,6 +1,4 @@
-//! The running: as many labs at once as the plan allows, each with a thread of its own; progress, and every run written
-//! down as soon as it is over.
-//! Not here: what is run in which order; that is plan.rs.
+//! Executes the plan with one thread for each lab, prints the progress, and records each run.
 
 use super::FailoverOptions;
 use super::plan::{self, Planned};
@@ -19,7 +17,7 @@ struct Workers<'a> {
     options: &'a FailoverOptions,
     stop: &'a Stop,
     plan: &'a [Planned],
-    /// Runs that were lacking at the start.
+    /// The number of runs that were missing at the start.
     all: u32,
     progress: Mutex<Progress<'a>>,
 }
@@ -27,14 +25,14 @@ struct Workers<'a> {
 #[derive(Debug)]
 struct Progress<'a> {
     results: &'a mut Results,
-    /// Of the present stage, what nobody has begun.
+    /// The cases of the current stage that no worker has taken yet.
     waiting: Vec<&'a Planned>,
     begun: u32,
-    /// Every run could be made.
+    /// Whether every run has succeeded so far.
     whole: bool,
 }
 
-/// Makes the runs that the results lack. True when every one could be made.
+/// Performs the missing runs. Returns whether all of them succeeded.
 ///
 /// # Errors
 /// Interrupted, or the results cannot be written.
@@ -59,21 +57,21 @@ impl<'a> Workers<'a> {
         self.progress.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
-    /// Until nothing waits any more.
+    /// Runs parallel workers until no case is waiting.
     fn together(&self, abreast: usize) -> Result<()> {
         let ends: Vec<Result<()>> = std::thread::scope(|scope| {
-            // One that cannot go on ends the others too.
+            // A worker that fails stops the others too.
             let work = || self.work().inspect_err(|_| self.stop.trigger());
             let threads: Vec<_> = (0..abreast).map(|_| scope.spawn(work)).collect();
-            threads.into_iter().map(|one| one.join().unwrap_or_else(|_| bail!("a thread broke down"))).collect()
+            threads.into_iter().map(|one| one.join().unwrap_or_else(|_| bail!("a worker thread panicked"))).collect()
         });
         let (interrupted, others): (Vec<_>, Vec<_>) =
             ends.into_iter().filter_map(Result::err).partition(|error| error.is::<Interrupted>());
-        // The reason before what came of it.
+        // Report the original error, not the interruptions that it caused.
         others.into_iter().chain(interrupted).next().map_or(Ok(()), Err)
     }
 
-    /// One thread, with a lab that it keeps while there is something to do on that set-up.
+    /// Runs cases in one thread, and reuses its lab while the set-up stays the same.
     fn work(&self) -> Result<()> {
         let mut room: Option<Room> = None;
         loop {
@@ -85,14 +83,14 @@ impl<'a> Workers<'a> {
             let lacking = planned.lacking(self.progress().results);
             for _ in 0..lacking {
                 if !self.one(planned, &mut room)? {
-                    // The next case; this one is tried again when the program is started again.
+                    // Skip to the next case. The next invocation retries this one.
                     break;
                 }
             }
         }
     }
 
-    /// One run with its record. False when it could not be made.
+    /// Performs and records one run. Returns false if it failed.
     fn one(&self, planned: &Planned, room: &mut Option<Room>) -> Result<bool> {
         self.stop.check()?;
         let run = self.announce(planned);
@@ -118,7 +116,7 @@ impl<'a> Workers<'a> {
         Ok(made)
     }
 
-    /// The line of progress. Gives the number of the run.
+    /// Prints the progress, and returns the number of the run.
     fn announce(&self, planned: &Planned) -> u32 {
         let mut progress = self.progress();
         progress.begun += 1;
@@ -160,7 +158,7 @@ impl Begun {
         let (values, error) = match outcome {
             Ok(values) => (values, None),
             Err(error) => {
-                // Of ours it would be a fault to be found.
+                // Instability is a result for another product, but a bug in Systole.
                 let restless = error.downcast_ref::<Restless>().filter(|_| !planned.case.peer.is_ours());
                 let values = restless.map(|restless| (RESTLESS.to_owned(), restless.within.as_secs_f64()));
                 (values.into_iter().collect(), Some(format!("{error:#}")))

@@ -1,5 +1,4 @@
-//! Groups of 100 and 1,000 addresses, moved by `systole standby`: how long the new owner needs for all of them.
-//! Not here: the system calls alone (benches of systole-sys).
+//! Measures the switchover of one group with 100 or 1,000 addresses.
 
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
@@ -10,7 +9,7 @@ use std::fmt::Write as _;
 use systole_lab::Stop;
 
 const RUNS: usize = 11;
-/// A line of haresources may hold 5,119 bytes; the rest goes on in the next one.
+/// A line of haresources is limited to 5,119 bytes, so longer groups need continuation lines.
 const PER_LINE: u32 = 100;
 
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
@@ -24,8 +23,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         }
         let method = |text: &str| {
             format!(
-                "One group of {count} `IPaddr2` words moved by `systole standby`; the ARPs as the client reads them. \
-                 The lab's switch copies every frame to all ports in the sender's own time. {text}"
+                "Switchover of one group with {count} addresses, until the client receives the gratuitous ARPs. \
+                 Includes the time that the lab's bridge takes to forward them. {text}"
             )
         };
         figures.add(Figure {
@@ -33,14 +32,14 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
             bar: Bar::Median(bar_ms),
             unit: Unit::Milliseconds,
             values: spans,
-            method: method("From the kernel's event of the first address on the new owner."),
+            method: method("From the kernel's event for the first address on the new active node."),
         });
         figures.add(Figure {
             what: format!("{count} addresses, from the claim on"),
             bar: Bar::None,
             unit: Unit::Milliseconds,
             values: from_start,
-            method: method("From the beat in which the new owner claims the group."),
+            method: method("From the heartbeat in which the new active node claims the group."),
         });
     }
     Ok(())

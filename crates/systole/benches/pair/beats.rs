@@ -1,5 +1,4 @@
-//! Do beats keep their time while hands starts and stops a hundred processes?
-//! Not here: the arithmetic of lateness (rhythm.rs).
+//! Measures heartbeat lateness, both idle and while the hands process starts and stops a hundred scripts.
 
 use crate::figures::{Bar, Figure, Figures, Unit, quantile};
 use crate::reference::Reference;
@@ -13,10 +12,10 @@ use systole_sys::wait::monotonic_ns;
 const PERIOD_NS: u64 = 10_000_000;
 const SPAN: Duration = Duration::from_secs(30);
 const ROUNDS: usize = 3;
-/// This many beats show the grid: at the beginning of a quiet part, or at its end for what follows.
+/// The number of heartbeats from which a sender's schedule is estimated.
 const LEARNT: usize = 200;
 const RESOURCES: usize = 100;
-/// A script as they come: a shell that starts a program and remembers.
+/// A typical resource script: it runs a program and keeps a state file.
 const SCRIPT: &str = "#!/bin/sh\n\
     case $2 in\n\
     start) /bin/true; : >\"/run/worker-$1\";;\n\
@@ -24,7 +23,7 @@ const SCRIPT: &str = "#!/bin/sh\n\
     status) if [ -e \"/run/worker-$1\" ]; then echo running; else echo stopped; fi;;\n\
     esac\n";
 
-/// Beats of one round: of each node, and of a thread that only sleeps, in nanoseconds of lateness.
+/// The lateness in each round, in nanoseconds, of each node's heartbeats and of a reference thread.
 #[derive(Default)]
 pub struct Part {
     nodes: Vec<Vec<u64>>,
@@ -47,12 +46,12 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         })?;
     }
     let load = format!("while {moves} moves started and stopped {RESOURCES} scripts each");
-    add(figures, "nothing else goes on", &quiet);
+    add(figures, "idle", &quiet);
     add(figures, &load, &busy);
     Ok(())
 }
 
-/// Watches the beats while something is done; gives the grids of both nodes as of the end.
+/// Records heartbeat lateness while `doing` runs. Returns both nodes' schedules at the end.
 pub fn part(
     pair: &mut Room,
     part: &mut Part,
@@ -64,7 +63,7 @@ pub fn part(
     part.reference.push(reference.lateness()?);
     done?;
     let [alpha, beta] = Side::BOTH.map(|side| pair.eye.beats(side.name(), from_ns));
-    let learn = |beats: &[u64]| Rhythm::learn(beats, PERIOD_NS).context("no beats were seen");
+    let learn = |beats: &[u64]| Rhythm::learn(beats, PERIOD_NS).context("no heartbeats were captured");
     let oldest = |beats: &Vec<u64>| learn(beats.get(..LEARNT).unwrap_or(beats));
     let newest = |beats: &Vec<u64>| learn(beats.get(beats.len().saturating_sub(LEARNT)..).unwrap_or_default());
     let at_first = match grids {
@@ -78,7 +77,7 @@ pub fn part(
     Ok(now)
 }
 
-/// Moves the group to and fro for as long as the quiet part lasted. Gives the number of moves.
+/// Switches the group back and forth for `SPAN`, and returns the number of moves.
 fn work(pair: &mut Room) -> Result<u32> {
     let end = Instant::now() + SPAN;
     let mut moves = 0;
@@ -91,16 +90,15 @@ fn work(pair: &mut Room) -> Result<u32> {
     Ok(moves)
 }
 
-/// What nearly all beats keep, the worst and the ordinary, and what the machine itself allows.
+/// Adds the median, p99.9 and worst lateness, and those of the reference thread.
 pub fn add(figures: &mut Figures, load: &str, part: &Part) {
     let slots: usize = part.nodes.iter().map(Vec::len).sum();
     let method = format!(
-        "keepalive 10 ms, {ROUNDS} times at least 30 s, {slots} slots of two nodes. Kernel's stamp of arrival at the \
-         client against the 10 ms grid, for the first beat of each slot; a skipped beat counts as late. One value a \
-         node and round."
+        "keepalive 10 ms, {ROUNDS} rounds of at least 30 s, {slots} intervals of two nodes. Arrival time at the \
+         client against a 10 ms schedule; a skipped heartbeat counts as late. One value for each node and round."
     );
     for (name, q, bar) in [("p50", 0.5, Bar::None), ("p99.9", 0.999, Bar::Median(2.0)), ("worst", 1.0, Bar::None)] {
-        let what = format!("Lateness of beats, {name}, {load}");
+        let what = format!("Heartbeat lateness, {name}, {load}");
         figures.add(Figure {
             what,
             bar,
@@ -115,8 +113,8 @@ pub fn add(figures: &mut Figures, load: &str, part: &Part) {
             bar: Bar::None,
             unit: Unit::Milliseconds,
             values: tail(&part.reference, q),
-            method: "Beside it at the same time, SCHED_FIFO at heart's priority, same grid: what the machine allows. \
-                     One value a round."
+            method: "A concurrent thread with the heart process's priority and schedule, which shows the machine's \
+                 own latency. One value for each round."
                 .into(),
         });
     }

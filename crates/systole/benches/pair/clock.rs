@@ -1,10 +1,9 @@
-//! One clock for everything that is compared: nanoseconds on CLOCK_MONOTONIC, as systole-sys has them.
-//! Not here: any measuring.
+//! Converts all timestamps to nanoseconds on `CLOCK_MONOTONIC`, so that they can be compared.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use systole_sys::wait::monotonic_ns;
 
-/// A moment of the lab.
+/// Converts an `Instant`.
 pub fn of_instant(at: Instant) -> u64 {
     let (now, now_ns) = (Instant::now(), monotonic_ns());
     let past = now.saturating_duration_since(at);
@@ -12,7 +11,7 @@ pub fn of_instant(at: Instant) -> u64 {
     now_ns.saturating_add(ns(ahead)).saturating_sub(ns(past))
 }
 
-/// A stamp of a log line: whole milliseconds of the wall clock, cut off, so up to 1 ms too early.
+/// Converts a log timestamp. It is truncated to milliseconds, so the result can be up to 1 ms early.
 pub fn of_log(at_ms: u64) -> u64 {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now_ns = monotonic_ns();

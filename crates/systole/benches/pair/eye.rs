@@ -1,5 +1,4 @@
-//! What passes the client's network card: the beats of both nodes, and who announces which address.
-//! Not here: pages (the lab's prober).
+//! Captures heartbeats and gratuitous ARPs on the client's interface.
 
 use crate::room::SECRET;
 use anyhow::{Context, Result};
@@ -21,15 +20,15 @@ use systole_wire::{Keys, Method};
 
 /// ETH_P_ARP as the kernel wants it in a socket's protocol.
 const ARP: u16 = 0x0806;
-/// Room for the announcements of a thousand addresses, should this thread come late.
+/// A receive buffer large enough for a thousand announcements, in case the thread is delayed.
 const QUEUE: usize = 8 * 1024 * 1024;
 
-/// One thing seen.
+/// The content of a captured packet.
 #[derive(Debug, Clone, PartialEq)]
 pub enum What {
-    /// A beat, with its sender's standing towards each group. Its moment is the kernel's, of arrival.
+    /// A heartbeat with its sender's claims, timestamped by the kernel.
     Beat { from: String, claims: Vec<ClaimState> },
-    /// A gratuitous ARP. Its moment is that of reading, so some tens of microseconds late and never early.
+    /// A gratuitous ARP. It is timestamped when read, so slightly late.
     Announced { ip: Ipv4Addr },
 }
 
@@ -39,7 +38,7 @@ pub struct Seen {
     pub what: What,
 }
 
-/// Watches until dropped.
+/// A packet sniffer that runs until it is dropped.
 #[derive(Debug)]
 pub struct Eye {
     shared: Arc<Shared>,
@@ -53,7 +52,7 @@ struct Shared {
 }
 
 impl Eye {
-    /// Watches in the network of process `pid`, on its card `eth0`.
+    /// Starts capturing on `eth0` in the network namespace of process `pid`.
     pub fn open(pid: u32) -> Result<Eye> {
         let network = File::open(format!("/proc/{pid}/ns/net"))?;
         let open = move || {
@@ -61,9 +60,9 @@ impl Eye {
             let beats = UdpLink::bcast("eth0", 694, &[])?;
             anyhow::Ok((beats, arp()?))
         };
-        // A thread of its own: only it stands in the other network.
+        // Use a separate thread, so that only it enters the namespace.
         let opened = std::thread::spawn(open).join();
-        let (beats, arp) = opened.ok().context("the thread that opens the client's sockets broke down")??;
+        let (beats, arp) = opened.ok().context("the thread that opens the client's sockets panicked")??;
         let keys = Keys::new(1, [(1, Method::Sha1, SECRET.as_bytes().to_vec())])?;
         let shared = Arc::new(Shared::default());
         let worker = Arc::clone(&shared);
@@ -72,18 +71,18 @@ impl Eye {
         Ok(Eye { shared, thread: Some(thread) })
     }
 
-    /// Everything seen from the moment on, in order.
+    /// Returns the packets captured since `from_ns`, in order.
     pub fn since(&self, from_ns: u64) -> Vec<Seen> {
         self.shared.seen().iter().filter(|seen| seen.at_ns >= from_ns).cloned().collect()
     }
 
-    /// When `node` first said since then that it starts a group.
+    /// Returns when `node` first claimed to be starting a group, since `from_ns`.
     pub fn first_start(&self, node: &str, from_ns: u64) -> Option<u64> {
         let starts = |seen: &Seen| matches!(&seen.what, What::Beat { from, claims } if from == node && claims.contains(&ClaimState::Starting));
         self.since(from_ns).into_iter().find(starts).map(|seen| seen.at_ns)
     }
 
-    /// First announcement of each address since then, in order.
+    /// Returns the first announcement of each address since `from_ns`, in order.
     pub fn announced(&self, from_ns: u64) -> Vec<(Ipv4Addr, u64)> {
         let mut known = std::collections::BTreeSet::new();
         let first = |seen: Seen| match seen.what {
@@ -93,7 +92,7 @@ impl Eye {
         self.since(from_ns).into_iter().filter_map(first).collect()
     }
 
-    /// Moments of all beats of `node` since then.
+    /// Returns the arrival times of `node`'s heartbeats since `from_ns`.
     pub fn beats(&self, node: &str, from_ns: u64) -> Vec<u64> {
         let of_node = |seen: &Seen| matches!(&seen.what, What::Beat { from, .. } if from == node);
         self.since(from_ns).into_iter().filter(of_node).map(|seen| seen.at_ns).collect()
@@ -115,7 +114,7 @@ impl Shared {
     }
 
     fn watch(&self, mut beats: UdpLink, arp: &OwnedFd, keys: &Keys) {
-        // An ordinary thread: a real-time one would take the processor from the announcer, frame by frame.
+        // This thread has normal priority. A real-time one would preempt the sender after every packet.
         while !self.ending.load(Ordering::SeqCst) {
             let mut fds = [
                 PollFd::from_borrowed_fd(beats.as_fd(), PollFlags::IN),
@@ -151,7 +150,7 @@ fn beat(bytes: &[u8], keys: &Keys) -> Option<What> {
     Some(What::Beat { from: message.from.as_str().to_owned(), claims })
 }
 
-/// The address of an ARP frame whose sender and target are one.
+/// Returns the address of a gratuitous ARP, in which sender and target are equal.
 fn gratuitous(frame: &[u8]) -> Option<Ipv4Addr> {
     let address = |at: usize| frame.get(at..)?.first_chunk::<4>().map(|bytes| Ipv4Addr::from(*bytes));
     let (sender, target) = (address(28)?, address(38)?);

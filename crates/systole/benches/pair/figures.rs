@@ -1,9 +1,8 @@
-//! What was measured, against its bar, as Markdown.
-//! Not here: how it was measured; each chapter states that with its figure.
+//! Formats the measurements and their targets as Markdown.
 
 use std::fmt::Write as _;
 
-/// What the numbers of a figure are.
+/// The unit of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
     Seconds,
@@ -12,12 +11,12 @@ pub enum Unit {
     Percent,
 }
 
-/// What must keep the bar.
+/// An upper limit for the median or for every run.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Bar {
     Median(f64),
     Each(f64),
-    /// Shown beside the others, promised nowhere.
+    /// The measurement has no target.
     None,
 }
 
@@ -42,7 +41,7 @@ impl Figures {
         Figures { figures: Vec::new(), load: load() }
     }
 
-    /// Takes a figure, and says it at once.
+    /// Stores a measurement, and prints it as progress.
     pub fn add(&mut self, figure: Figure) {
         eprintln!("pair:   {}: {} of {} ({})", figure.what, figure.spread(), figure.values.len(), figure.judged());
         let all: Vec<String> = figure.values.iter().map(|value| figure.unit.bare(*value)).collect();
@@ -64,9 +63,10 @@ impl Figures {
             if cfg!(debug_assertions) { "DEBUG build: not to be published" } else { "release build" },
         );
         text.push_str(
-            "| What | Bar | Median (min to max) | Runs | Verdict | |\n| --- | --- | --- | --- | --- | --- |\n",
+            "| Measurement | Target | Median (min to max) | Runs | Result | Method |\n| --- | --- | --- | --- | \
+             --- | --- |\n",
         );
-        // Several figures share a method: each is told once, below, and named by its number.
+        // Measurements can share a method, so methods are numbered footnotes.
         let mut methods: Vec<&str> = Vec::new();
         for figure in &self.figures {
             let known = methods.iter().position(|method| *method == figure.method);
@@ -129,7 +129,7 @@ impl Figure {
             Bar::Each(bar) => (bar, self.largest()),
             Bar::None => return "-".to_owned(),
         };
-        if reached <= bar { "met".to_owned() } else { format!("MISSED by {}", self.unit.show(reached - bar)) }
+        if reached <= bar { "met".to_owned() } else { format!("exceeded by {}", self.unit.show(reached - bar)) }
     }
 }
 
@@ -147,7 +147,7 @@ impl Unit {
         }
     }
 
-    /// A bar, without digits that mean nothing.
+    /// Formats a target without trailing zeros.
     fn plain(self, value: f64) -> String {
         format!("{value} {}", self.word())
     }
@@ -162,7 +162,7 @@ impl Unit {
     }
 }
 
-/// The value below which the part `q` (0 to 1) of the sorted values lies; between two neighbours their mean.
+/// Returns the quantile `q` (0 to 1) of sorted values, with linear interpolation.
 pub fn quantile(sorted: &[f64], q: f64) -> f64 {
     let Some(last) = sorted.len().checked_sub(1) else { return f64::NAN };
     let place = q.clamp(0.0, 1.0) * last as f64;

@@ -1,5 +1,4 @@
-//! When the kernel of a machine has the first new address.
-//! Not here: announcements (eye.rs).
+//! Records when a node's kernel reports the first new address.
 
 use anyhow::{Context, Result};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -13,7 +12,7 @@ use std::time::Duration;
 use systole_sys::netlink::{KernelEvent, Watch};
 use systole_sys::wait::{self, PollFd, PollFlags, monotonic_ns};
 
-/// Watches until the first one or until asked.
+/// A thread that waits for the first new address.
 #[derive(Debug)]
 pub struct FirstAddress {
     thread: JoinHandle<Result<Option<u64>>>,
@@ -21,7 +20,7 @@ pub struct FirstAddress {
 }
 
 impl FirstAddress {
-    /// On the machine of process `pid`; when this returns, nothing is missed any more.
+    /// Starts watching the network namespace of process `pid`. No event after the return is missed.
     pub fn watch(pid: u32) -> Result<FirstAddress> {
         let network = File::open(format!("/proc/{pid}/ns/net"))?;
         let ending = Arc::new(AtomicBool::new(false));
@@ -33,15 +32,15 @@ impl FirstAddress {
             ready.send(())?;
             first(&mut watch, &told)
         });
-        // Without the word the thread has ended with its error, which `seen` gives.
+        // If this fails, the thread has exited with an error, which `seen` returns.
         let _ = watching.recv();
         Ok(FirstAddress { thread, ending })
     }
 
-    /// The moment, if there was one.
+    /// Stops the thread, and returns the time of the first address, if any.
     pub fn seen(self) -> Result<Option<u64>> {
         self.ending.store(true, Ordering::SeqCst);
-        self.thread.join().ok().context("the thread that watches for an address broke down")?
+        self.thread.join().ok().context("the thread that waits for an address panicked")?
     }
 }
 

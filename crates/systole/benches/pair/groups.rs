@@ -1,5 +1,4 @@
-//! Hundreds of groups, each with an address: what they cost their owner while nothing happens, and how long another node needs to
-//! take them all. Not here: one group of hundreds of addresses (addresses.rs).
+//! Measures the idle cost and the failover time of hundreds of groups with one address each.
 
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
@@ -17,7 +16,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     for (count, share_bar, last_bar) in [(300, Bar::None, Bar::None), (1000, Bar::Median(5.0), Bar::Median(0.5))] {
         let mut pair = Room::new(stop, FAST, &haresources(count), false)?;
-        // A beat that tells of this many groups would hold a serial line for seconds.
+        // Use no serial link: a heartbeat with this many groups would occupy it for seconds.
         let files = format!("{FAST}udpport 694\nbcast eth0\nauto_failback off\nnode alpha beta\n");
         pair.at(Side::Alpha).node.write("ha.cf", &files, 0o644)?;
         pair.at(Side::Beta).node.write("ha.cf", &files, 0o644)?;
@@ -26,31 +25,33 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         for number in 1..=RUNS {
             let owner = pair.settled()?;
             share.push(busy_percent(&mut pair, owner, WINDOW)?);
-            last.push(take(&mut pair, owner, count).with_context(|| format!("power cut {number} of {count} groups"))?);
+            last.push(
+                take(&mut pair, owner, count).with_context(|| format!("power failure {number} with {count} groups"))?,
+            );
         }
         figures.add(Figure {
-            what: format!("Processor time of the owner of {count} idle groups"),
+            what: format!("Processor time of the active node with {count} idle groups"),
             bar: share_bar,
             unit: Unit::Percent,
             values: share,
-            method: "`#@ profile default` (a beat each 200 ms), one address a group, one network and no serial line. \
-                     Time on a processor of all threads of heart and hands in percent of one core, in windows of 10 s."
+            method: "keepalive 200 ms, one address in each group, one link. Processor time of both daemon \
+                 processes, in percent of one core, over 10 s."
                 .into(),
         });
         figures.add(Figure {
-            what: format!("Verdict to the last of {count} groups"),
+            what: format!("Failure detection to the last of {count} groups"),
             bar: last_bar,
             unit: Unit::Seconds,
             values: last,
-            method: "The same pair, power cut of the owner. From the survivor's log entry `peer_dead` to the first announcement \
-                     of the last address, as the client reads it."
+            method: "Power failure of the active node. From the standby's log entry `peer_dead` until the client \
+                 receives the announcement of the last address."
                 .into(),
         });
     }
     Ok(())
 }
 
-/// Seconds from the verdict to the last address.
+/// Cuts the power, and returns the seconds from the failure detection to the last address.
 fn take(pair: &mut Room, owner: Side, count: u32) -> Result<f64> {
     let taker = owner.other();
     let cut_ns = clock::of_instant(pair.at_mut(owner).node.power_cut()?);
@@ -59,7 +60,7 @@ fn take(pair: &mut Room, owner: Side, count: u32) -> Result<f64> {
         let announced = pair.eye.announced(cut_ns);
         Ok(announced.last().map(|(_, at)| *at).filter(|_| announced.len() >= all))
     })?;
-    let verdict_ns = pair.until("the verdict in the survivor's log", |_| {
+    let verdict_ns = pair.until("`peer_dead` in the standby's log", |_| {
         let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);
         Ok(stamps.filter(|at| *at > cut_ns).min())
     })?;

@@ -1,5 +1,4 @@
-//! What an idle node costs: memory of heart and hands together, and their share of a processor.
-//! Not here: any load.
+//! Measures the memory and processor time of an idle daemon.
 
 use crate::figures::{Bar, Figure, Figures, Unit};
 use crate::room::{FASTEST, Room, TUTORIAL, WEB};
@@ -7,7 +6,7 @@ use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
 use systole_lab::{Side, Stop};
 
-/// Three of them a node make half a minute.
+/// The length of one sample.
 const WINDOW: Duration = Duration::from_secs(10);
 const WINDOWS: usize = 3;
 
@@ -22,13 +21,12 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         }
         if memory {
             figures.add(Figure {
-                what: "Memory of heart and hands, idle node".into(),
+                what: "Memory of an idle daemon".into(),
                 bar: Bar::Median(8.0),
                 unit: Unit::Mebibytes,
                 values: size,
-                method: "PSS of both processes (/proc/PID/smaps_rollup), owner and standby, three times in half a \
-                         minute. Each node runs its own copy of the executable, so only libraries of the host are \
-                         shared with anybody."
+                method: "PSS of both processes (/proc/PID/smaps_rollup), three samples on each node. Each node runs \
+                     its own copy of the executable, so only the host's libraries are shared."
                     .into(),
             });
         }
@@ -37,8 +35,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
             bar,
             unit: Unit::Percent,
             values: share,
-            method: "Time on a processor of all threads of heart and hands (/proc/PID/task/*/schedstat) in percent of \
-                     one core; owner and standby, three windows of 10 s each, two media."
+            method: "Processor time of both processes (/proc/PID/task/*/schedstat) in percent of one core. Three \
+                 samples of 10 s on each node, two links."
                 .into(),
         });
     }
@@ -77,7 +75,7 @@ fn busy_ns(pids: [u32; 2]) -> Result<u64> {
         for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
             let text = std::fs::read_to_string(task?.path().join("schedstat"))?;
             let first = text.split_whitespace().next().and_then(|word| word.parse::<u64>().ok());
-            sum += first.with_context(|| format!("/proc/{pid}/task/*/schedstat is not understood: {text}"))?;
+            sum += first.with_context(|| format!("cannot parse /proc/{pid}/task/*/schedstat: {text}"))?;
         }
     }
     Ok(sum)

@@ -1,5 +1,5 @@
-//! The tutorial's times: power cut, RJ45 pulled, planned move, clean stop.
-//! Not here: what happens inside a takeover (verdict.rs).
+//! Measures the outage of a power failure, an unplugged cable, a switchover and a clean stop, with the tutorial's
+//! timers.
 
 use crate::figures::{Bar, Figure, Figures, Unit};
 use crate::room::{Room, TUTORIAL, WEB};
@@ -8,49 +8,50 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Side, Stop};
 
-/// After a start a living peer is given two beats to speak, and nothing is taken before.
+/// A node that has just started waits two heartbeat intervals before it takes anything over.
 const SETTLED: Duration = Duration::from_secs(4);
 
-/// Causes a move away from the owner; gives the moment before.
+/// Makes the group leave the active node, and returns the time just before.
 type Cause = fn(&mut Room, Side) -> Result<Instant>;
-/// Makes the pair whole again.
-type Mend = fn(&mut Room, Side) -> Result<()>;
+/// Restores the pair after a run.
+type RepairAction = fn(&mut Room, Side) -> Result<()>;
 
 struct Trial {
     what: &'static str,
     bar: Bar,
     runs: usize,
     cause: Cause,
-    mend: Mend,
+    repair: RepairAction,
     method: &'static str,
 }
 
 const TRIALS: [Trial; 4] = [
     Trial {
-        what: "Power cut of the owner, tutorial's times",
+        what: "Power failure, tutorial profile",
         bar: Bar::Each(0.5),
         runs: 5,
         cause: |pair, owner| {
             pair.idle(SETTLED)?;
             pair.at_mut(owner).node.power_cut()
         },
-        mend: |pair, owner| {
+        repair: |pair, owner| {
             pair.at_mut(owner).node.power_on()?;
             pair.start(owner)
         },
-        method: "keepalive 2, deadtime 10, bcast and serial. Outage: from the client's last good page of the old owner \
-                 to the first of the new one (a new request every 5 ms). The null-modem tells of it; both nodes had run for 4 s.",
+        method: "keepalive 2, deadtime 10, bcast and serial. Outage: from the old node's last response to the new \
+             node's first, with a request every 5 ms. The serial link signals the power failure; both nodes had \
+             run for 4 s.",
     },
     Trial {
-        what: "RJ45 of the owner pulled, serial alive",
+        what: "Network cable unplugged, serial link up",
         bar: Bar::Median(0.2),
         runs: 11,
         cause: |pair, owner| pair.at_mut(owner).node.unplug(),
-        mend: |pair, owner| pair.at_mut(owner).node.plug().map(drop),
-        method: "Same times and outage; the port of the switch goes down.",
+        repair: |pair, owner| pair.at_mut(owner).node.plug().map(drop),
+        method: "Measured like the power failure; the switch port goes down.",
     },
     Trial {
-        what: "Planned move, cold Apache",
+        what: "Switchover, cold Apache",
         bar: Bar::Median(0.10),
         runs: 11,
         cause: |pair, owner| {
@@ -58,11 +59,11 @@ const TRIALS: [Trial; 4] = [
             pair.standby(owner)?;
             Ok(at)
         },
-        mend: |_, _| Ok(()),
-        method: "`systole standby` on the owner; same times and outage: stop of Apache and address there, start here.",
+        repair: |_, _| Ok(()),
+        method: "Measured like the power failure; `systole standby` on the active node.",
     },
     Trial {
-        what: "Clean stop of the owner, cold Apache",
+        what: "Clean stop of the active node, cold Apache",
         bar: Bar::None,
         runs: 11,
         cause: |pair, owner| {
@@ -70,15 +71,15 @@ const TRIALS: [Trial; 4] = [
             pair.at(owner).alive()?.signal(Signal::TERM)?;
             Ok(at)
         },
-        mend: |pair, owner| {
+        repair: |pair, owner| {
             let ended =
                 pair.at_mut(owner).daemon.take().context("no daemon was started")?.wait(Duration::from_secs(60))?;
             if !ended.is_some_and(|status| status.success()) {
-                bail!("the daemon on {} did not end well: {ended:?}", owner.name());
+                bail!("the daemon on {} did not exit cleanly: {ended:?}", owner.name());
             }
             pair.start(owner)
         },
-        method: "SIGTERM to systoled of the owner; same times and outage.",
+        method: "Measured like the power failure; SIGTERM to the active node's daemon.",
     },
 ];
 
@@ -102,7 +103,7 @@ fn run(pair: &mut Room, trial: &Trial) -> Result<f64> {
     pair.first_page(owner.other().name(), from)?;
     let taken = pair.prober.look(|seen| seen.moved(from, owner.other().name()));
     let outage = taken.context("the move was not seen")?;
-    (trial.mend)(pair, owner)?;
+    (trial.repair)(pair, owner)?;
     if pair.settled()? == owner {
         bail!("the group went back by itself");
     }

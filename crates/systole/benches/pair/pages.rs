@@ -1,5 +1,5 @@
-//! What the page for browsers costs and how soon it is right: beats beside 500 event streams, a scrape meanwhile, and the moment at
-//! which a takeover stands on the survivor's page. Not here: how it looks (tests).
+//! Benchmarks the status page: heartbeat lateness and scrape time with 500 event streams, and how soon it shows a
+//! failover.
 
 use crate::beats::{Part, add, part};
 use crate::figures::{Bar, Figure, Figures, Unit};
@@ -35,7 +35,7 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
         Ok((open.trim() == "500").then_some(()))
     })?;
     part(&mut pair, &mut watched, Some(grids), |pair| pair.idle(SPAN))?;
-    add(figures, "while nobody looks at the page", &quiet);
+    add(figures, "without status page clients", &quiet);
     add(figures, "beside 500 event streams", &watched);
     let scrape = "curl -sf -o /dev/null -w '%{time_total}\\n' http://127.0.0.1:6940/metrics";
     let took = (0..SCRAPES).map(|_| {
@@ -47,7 +47,7 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
         bar: Bar::Each(50.0),
         unit: Unit::Milliseconds,
         values: took.collect::<Result<Vec<f64>>>()?,
-        method: "Whole request as curl counts it, one after the other, on the same machine.".into(),
+        method: "Total time of sequential requests from the same node, as reported by curl.".into(),
     });
     Ok(())
 }
@@ -61,7 +61,7 @@ fn serve(pair: &mut Room, side: Side) -> Result<Process> {
     Ok(web)
 }
 
-/// The machine that serves loses its power; the other one's page is open.
+/// Cuts the active node's power while the standby's status page is open.
 fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
     let mut values = Vec::new();
     for _ in 0..TAKEOVERS {
@@ -81,12 +81,12 @@ fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
         values.push(told.saturating_duration_since(served).as_secs_f64());
     }
     figures.add(Figure {
-        what: "From the first page of the new owner until its event stream says so".into(),
+        what: "Delay until the status page shows a failover".into(),
         bar: Bar::Each(2.0),
         unit: Unit::Seconds,
         values,
-        method: "Power cut of the owner, deadtime 2 s. The client's browser against the stream of the survivor's page; zero \
-                 where the status page was first."
+        method: "Power failure, deadtime 2 s. From the new active node's first response to the update in its event \
+             stream; zero if the update came first."
             .into(),
     });
     Ok(())

@@ -1,5 +1,4 @@
-//! What the machine itself does to a punctual thread: one that only sleeps to the same grid, in the class of heart.
-//! Not here: beats.
+//! Measures the machine's own scheduling latency, with a thread that only sleeps and has the heart process's priority.
 
 use anyhow::{Context, Result};
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use std::thread::JoinHandle;
 use systole_sys::realtime;
 use systole_sys::wait::{self, PollFd, PollFlags, Timer, monotonic_ns};
 
-/// Measures until asked.
+/// The reference thread. It runs until `lateness` is called.
 #[derive(Debug)]
 pub struct Reference {
     thread: JoinHandle<Result<Vec<u64>>>,
@@ -26,10 +25,10 @@ impl Reference {
         Reference { thread, ending }
     }
 
-    /// How late it woke for each slot, in nanoseconds.
+    /// Stops the thread, and returns its lateness in each interval, in nanoseconds.
     pub fn lateness(self) -> Result<Vec<u64>> {
         self.ending.store(true, Ordering::SeqCst);
-        self.thread.join().ok().context("the thread that only sleeps broke down")?
+        self.thread.join().ok().context("the reference thread panicked")?
     }
 }
 

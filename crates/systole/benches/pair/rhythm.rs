@@ -1,12 +1,12 @@
-//! From moments of arrival to lateness: beats have a grid, and extra beats after changes are told apart by it.
-//! Not here: where the moments come from.
+//! Computes heartbeat lateness from arrival times. A fixed schedule tells regular heartbeats from the extra ones after
+//! a change.
 
-/// A regular beat may be so much before its time by the grid, whose origin is measured too.
+/// The tolerance for early heartbeats, needed because the schedule's phase is an estimate.
 const EARLY_NS: u64 = 200_000;
-/// Width of the bundle of beats that shows the origin of the grid.
+/// The width of the window in which heartbeats count as having the same phase.
 const BUNDLE_NS: u64 = 200_000;
 
-/// The rhythm of one sender, learnt while nothing else went on.
+/// The heartbeat schedule of one sender, estimated while it was idle.
 #[derive(Debug, Clone, Copy)]
 pub struct Rhythm {
     period_ns: u64,
@@ -14,24 +14,24 @@ pub struct Rhythm {
 }
 
 impl Rhythm {
-    /// Finds the phase that most of these beats have. Nothing without beats.
+    /// Finds the most common phase of these heartbeats. Returns `None` if there are none.
     pub fn learn(beats: &[u64], period_ns: u64) -> Option<Rhythm> {
         let from = |origin_ns: u64| Rhythm { period_ns, origin_ns };
         let followers = |origin: &u64| beats.iter().filter(|at| from(*origin).behind(**at) < BUNDLE_NS).count();
         beats.iter().copied().max_by_key(followers).map(from)
     }
 
-    /// How long after the last time by the grid.
+    /// Returns the time since the last scheduled heartbeat.
     fn behind(&self, at_ns: u64) -> u64 {
         (at_ns % self.period_ns + self.period_ns - self.origin_ns % self.period_ns) % self.period_ns
     }
 
-    /// For every slot of the grid from the first beat to the last: how long after its time the first beat came, in
-    /// nanoseconds. A beat that is skipped counts as one that came with the next one. A sender that was late by more
-    /// than a period begins a new grid, as ours does, and is followed.
+    /// Returns the lateness of the first heartbeat in each interval, in nanoseconds. A skipped heartbeat counts as
+    /// arriving with the next one. After a delay of more than one interval the schedule restarts, as it does in the
+    /// daemon.
     pub fn lateness(&self, beats: &[u64]) -> Vec<u64> {
         let (Some(first), Some(last)) = (beats.first(), beats.last()) else { return Vec::new() };
-        // The first time by the grid that is not before the first beat.
+        // Start at the first scheduled time at or after the first heartbeat.
         let mut due = first + (self.period_ns - self.behind(*first)) % self.period_ns;
         let mut late = Vec::new();
         let mut rest = beats;

@@ -1,5 +1,4 @@
-//! The lab's pair with the files of a chapter, and an eye on its network.
-//! Not here: figures.
+//! A lab pair with the configuration of a benchmark, and a packet sniffer.
 
 use crate::eye::Eye;
 use anyhow::{Context, Result};
@@ -7,15 +6,15 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
 use systole_lab::{Logs, Member, Seen, Side, Status, Stop, Wiring};
 
-/// One group: the address, then Apache, which is cold: it does not run where the group is not.
+/// One group with an address and a cold Apache, which runs only on the active node.
 pub const WEB: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
-/// The tutorial's times. No failback: the next run goes the other way instead of waiting for the way home.
+/// The timers of the tutorial.
 pub const TUTORIAL: &str = "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\n";
 pub const FAST: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\n";
 pub const FASTEST: &str = "keepalive 10ms\nwarntime 1\ndeadtime 2\ninitdead 4\n";
 /// Key of authkeys on both nodes.
 pub const SECRET: &str = "a-secret-of-the-bench";
-/// Between two requests of the browser.
+/// The interval between client requests.
 const PERIOD: Duration = Duration::from_millis(5);
 
 pub struct Room {
@@ -37,7 +36,7 @@ impl DerefMut for Room {
 }
 
 impl Room {
-    /// Machines with their files, nothing started. With `browser`, the client asks for the page.
+    /// Creates and configures the nodes without starting the daemons. With `browser`, the client sends requests.
     pub fn new(stop: &Stop, times: &str, haresources: &str, browser: bool) -> Result<Room> {
         let program = Some(env!("CARGO_BIN_EXE_systole").as_ref());
         let wiring = Wiring { program, copied: true, watched: None, ..Wiring::default() };
@@ -51,10 +50,10 @@ impl Room {
         if browser {
             pair.browse(PERIOD)?;
         }
-        Ok(Room { eye: Eye::open(pair.client.pid()).context("the client's network cannot be watched")?, pair })
+        Ok(Room { eye: Eye::open(pair.client.pid()).context("cannot capture packets on the client")?, pair })
     }
 
-    /// The same, with both daemons started and settled.
+    /// Creates the pair, starts both daemons, and waits until it is healthy.
     pub fn up(stop: &Stop, times: &str, haresources: &str, browser: bool) -> Result<Room> {
         let mut room = Room::new(stop, times, haresources, browser)?;
         room.start_both()?;
@@ -75,20 +74,20 @@ impl Room {
         self.at(side).command(&["standby"])?.ok("systole standby").map(drop)
     }
 
-    /// Waits until all is well, one node owns every group, and its pages come steadily. Gives the owner.
+    /// Waits until the pair is healthy, and one node runs all groups and responds steadily. Returns that node.
     pub fn settled(&self) -> Result<Side> {
-        let owner = self.until("both nodes active, all links up and one owner", |pair| {
+        let owner = self.until("both nodes online, all links up and one active node", |pair| {
             let (first, second) = (owner(&pair.alpha)?, owner(&pair.beta)?);
             Ok(first.filter(|_| first == second))
         })?;
         let from = Instant::now();
-        self.until("100 pages in a row", |pair| {
+        self.until("100 consecutive responses", |pair| {
             let steady = pair.prober.look(|seen| seen.steady(from, owner.name(), 100));
             Ok((steady || !pair.prober.is_asking()).then_some(owner))
         })
     }
 
-    /// When events of this name were logged there, in milliseconds of the wall clock.
+    /// Returns the times at which a node logged this event, in Unix milliseconds.
     pub fn logged(&self, side: Side, event: &str) -> Vec<u64> {
         let text = self.at(side).said();
         let lines = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
@@ -98,11 +97,14 @@ impl Room {
     /// The host's process ids of heart and hands.
     pub fn processes(&self, side: Side) -> Result<[u32; 2]> {
         let member = self.at(side);
-        Ok([member.alive()?.pid(), *member.node.pids(Seen::is_hands)?.first().context("no hands run here")?])
+        Ok([
+            member.alive()?.pid(),
+            *member.node.pids(Seen::is_hands)?.first().context("the hands process is not running")?,
+        ])
     }
 }
 
-/// The owner of all groups by this node's status, if all is well.
+/// Returns the node that runs all groups, if this node reports a healthy pair.
 fn owner(member: &Member) -> Result<Option<Side>> {
     member.alive().with_context(|| member.logs())?;
     let status = Status::of(&member.node)?;

@@ -1,5 +1,4 @@
-//! Power cut of the owner at fast times: from the survivor's verdict to its address and to its page.
-//! Not here: the tutorial's times (moves.rs), many addresses (addresses.rs).
+//! Measures the stages of a failover after a power failure: detection, address announcement and first response.
 
 use crate::clock;
 use crate::figures::{Bar, Figure, Figures, Unit};
@@ -9,7 +8,7 @@ use systole_lab::{ADDRESS, Stop};
 
 const RUNS: usize = 11;
 
-/// One power cut, in seconds.
+/// The durations of one failover, in seconds.
 struct Run {
     page_after_cut: f64,
     page_after_verdict: f64,
@@ -21,44 +20,45 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     let mut pair = Room::up(stop, FAST, WEB, true)?;
     let mut runs = Vec::new();
     for number in 1..=RUNS {
-        runs.push(run(&mut pair).with_context(|| format!("power cut {number}"))?);
+        runs.push(run(&mut pair).with_context(|| format!("power failure {number}"))?);
     }
     let of = |value: fn(&Run) -> f64| runs.iter().map(value).collect::<Vec<f64>>();
-    let method = |text: &str| format!("Power cut of the owner, keepalive 200 ms, deadtime 2 s, two media. {text}");
+    let method =
+        |text: &str| format!("Power failure of the active node, keepalive 200 ms, deadtime 2 s, two links. {text}");
     figures.add(Figure {
-        what: "Verdict to page, cold Apache".into(),
+        what: "Failure detection to first response, cold Apache".into(),
         bar: Bar::Median(0.10),
         unit: Unit::Seconds,
         values: of(|run| run.page_after_verdict),
         method: method(
-            "From the survivor's log entry `peer_dead` (whole milliseconds, cut off) to the client's first good page \
-             (a new request every 5 ms).",
+            "From the standby's log entry `peer_dead` to the client's first response, with a request every 5 ms.",
         ),
     });
     figures.add(Figure {
-        what: "Verdict to address and announcement".into(),
+        what: "Failure detection to gratuitous ARP".into(),
         bar: Bar::Median(1.0),
         unit: Unit::Milliseconds,
         values: of(|run| run.announced_after_start * 1e3),
         method: method(
-            "From the survivor's beat that claims the group, which heart sends in the same turn as the verdict, to the \
-             first gratuitous ARP; both as they arrive at the client. The ARP leaves after the kernel has \
-             acknowledged the address.",
+            "From the heartbeat that claims the group, sent at the moment of detection, to the first gratuitous \
+             ARP, both as received by the client. The ARP is sent after the kernel has added the address.",
         ),
     });
     figures.add(Figure {
-        what: "The same by the log".into(),
+        what: "Failure detection to gratuitous ARP, by the log".into(),
         bar: Bar::None,
         unit: Unit::Milliseconds,
         values: of(|run| run.announced_after_verdict * 1e3),
-        method: method("From the log entry to the ARP: up to 1 ms too much, as the log cuts to whole milliseconds."),
+        method: method(
+            "From the log entry to the ARP. Up to 1 ms too long, because the log truncates to milliseconds.",
+        ),
     });
     figures.add(Figure {
-        what: "Power cut to page, deadtime 2 s".into(),
+        what: "Power failure to first response, deadtime 2 s".into(),
         bar: Bar::Each(2.3),
         unit: Unit::Seconds,
         values: of(|run| run.page_after_cut),
-        method: method("From the cut to the client's first good page; the bar is deadtime + 0.3 s."),
+        method: method("From the power failure to the client's first response. The target is deadtime + 0.3 s."),
     });
     Ok(())
 }
@@ -69,12 +69,13 @@ fn run(pair: &mut Room) -> Result<Run> {
     let cut = pair.at_mut(owner).node.power_cut()?;
     let page = pair.first_page(taker.name(), cut)?;
     let cut_ns = clock::of_instant(cut);
-    // Logged before the group was started; but hands writes its log when it has nothing better to do.
-    let verdict_ns = pair.until("the verdict in the survivor's log", |_| {
+    // The event precedes the start, but the hands process may write its log later.
+    let verdict_ns = pair.until("`peer_dead` in the standby's log", |_| {
         let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);
         Ok(stamps.filter(|at| *at > cut_ns).min())
     })?;
-    let started_ns = pair.eye.first_start(taker.name(), cut_ns).context("no beat that claims the group was seen")?;
+    let started_ns =
+        pair.eye.first_start(taker.name(), cut_ns).context("no heartbeat that claims the group was captured")?;
     let announced = pair.eye.announced(cut_ns);
     let announced_ns = announced.iter().find(|(ip, _)| *ip == ADDRESS).context("no announcement was seen")?.1;
     let page_ns = clock::of_instant(page);

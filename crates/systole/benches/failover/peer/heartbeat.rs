@@ -1,12 +1,11 @@
-//! Debian's Heartbeat on one machine of the comparison.
-//! Not here: its installation and its tools; that is original.rs.
+//! Runs Debian's Heartbeat on one node of the comparison.
 
 use super::{Product, other, systole};
 use crate::comparison::setup::Setup;
 use anyhow::Result;
 use systole_lab::{Node, Original, last_lines};
 
-/// Heartbeat 3.0.6 by its init script.
+/// Heartbeat 3.0.6, started by its init script.
 #[derive(Debug)]
 pub struct Heartbeat;
 
@@ -23,7 +22,7 @@ impl Product for Heartbeat {
     fn ready(&mut self, node: &Node) -> Result<bool> {
         let heartbeat = Original::on(node);
         let active = heartbeat.cl_status(&["nodestatus", other(node)])?.out.trim() == "active";
-        // "transition" while resources are on their way.
+        // The status is "transition" while resources are moving.
         let holds = heartbeat.cl_status(&["rscstatus"])?.out;
         Ok(active && matches!(holds.trim(), "all" | "none" | "local" | "foreign"))
     }

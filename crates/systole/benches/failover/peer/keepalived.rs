@@ -1,5 +1,5 @@
-//! Debian's keepalived on one machine of the comparison: VRRP, one instance, a script that looks at Apache.
-//! Not here: Apache, which runs on both machines by itself.
+//! Runs Debian's keepalived on one node, with one VRRP instance and a script that tracks Apache. Apache runs on both
+//! nodes.
 
 use super::{Product, alive, tail};
 use crate::comparison::setup::{Profile, Setup};
@@ -31,12 +31,12 @@ impl Product for Keepalived {
 
     fn ready(&mut self, _node: &Node) -> Result<bool> {
         let log = std::fs::read_to_string(alive(&mut self.daemon, "keepalived")?.log())?;
-        // The newest change of state: neither at the start nor in fault.
+        // The latest state must be neither the initial one nor FAULT.
         let last = log.lines().rev().find(|line| line.contains("Entering") && line.contains("STATE"));
         Ok(last.is_some_and(|line| line.contains("MASTER") || line.contains("BACKUP")))
     }
 
-    /// VRRP knows no other way to hand over on purpose without a change of files.
+    /// Stops keepalived, because it has no switchover command.
     fn leave(&mut self, _node: &Node) -> Result<()> {
         let mut daemon = self.daemon.take();
         let process = alive(&mut daemon, "keepalived")?;
@@ -59,7 +59,7 @@ impl Product for Keepalived {
 
 fn configuration(name: &str, setup: &Setup) -> String {
     let fast = setup.profile == Profile::Fast;
-    // A thousand addresses at once take longer than the 10 ms after which the kernel would kill it.
+    // Adding a thousand addresses exceeds the default real-time limit of 10 ms, at which the kernel kills the process.
     let realtime = "    vrrp_rt_priority 50\n    vrrp_no_swap\n    vrrp_rlimit_rttime 1000000\n";
     let (realtime, advert) = if fast { (realtime, "0.01") } else { ("", "1") };
     let preempt = if setup.failback { "" } else { "    nopreempt\n" };
@@ -73,7 +73,7 @@ fn configuration(name: &str, setup: &Setup) -> String {
     );
     let crowd = setup.crowd();
     if !crowd.is_empty() {
-        // An advertisement holds few addresses; the others are kept out of it, as the manual has it.
+        // An advertisement has room for only a few addresses, so exclude the others, as keepalived's manual advises.
         text.push_str("    virtual_ipaddress_excluded {\n");
         for address in crowd {
             let _ = writeln!(text, "        {address}/{} dev eth0", Setup::prefix(address));

@@ -1,5 +1,4 @@
-//! Debian's Pacemaker with Corosync on one machine of the comparison: two nodes, no fencing, one group.
-//! Not here: a device that fences; the lab has none, and the other products have none either.
+//! Runs Debian's Pacemaker and Corosync on one node, with one group. Like the other products, it has no fencing.
 
 use super::{Product, alive, tail};
 use crate::comparison::setup::{Profile, Setup};
@@ -21,18 +20,18 @@ const OWNED: &[&str] = &[
 /// Both daemons in the foreground.
 #[derive(Debug, Default)]
 pub struct Pacemaker {
-    // In the order of their end.
+    // Fields are dropped in this order.
     pacemaker: Option<Process>,
     corosync: Option<Process>,
     starts: u32,
-    /// Is the cluster's own file written yet? One machine writes it for both.
+    /// The CIB sections that still have to be loaded. The first node loads them for both.
     resources: Option<String>,
 }
 
 impl Product for Pacemaker {
     fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
         unpack(node, PACKAGES, OWNED)?;
-        // The package's scripts made these on the host; on a machine's disk they need their owner.
+        // The package's scripts set these owners only on the host, not on the node's disk.
         let mut own = Command::new("chown");
         own.arg("-R")
             .arg("hacluster:haclient")
@@ -49,7 +48,7 @@ impl Product for Pacemaker {
         self.starts += 1;
         let number = self.starts;
         self.corosync = Some(node.spawn(&format!("corosync-{number}"), &["corosync", "-f"])?);
-        // Pacemaker ends at once where corosync does not answer yet.
+        // Pacemaker exits at once if Corosync is not ready yet.
         let line = "until corosync-cfgtool -s >/dev/null 2>&1; do sleep 0.1; done; exec pacemakerd -f";
         self.pacemaker = Some(node.spawn(&format!("pacemaker-{number}"), &["bash", "-c", line])?);
         Ok(())
@@ -105,7 +104,7 @@ fn standby(node: &Node, word: &str) -> Result<()> {
 }
 
 fn corosync(setup: &Setup) -> String {
-    // Below 500 ms Debian's Corosync declared deaths on an idle machine of two cores.
+    // With a token timeout below 500 ms, Corosync reports false failures even on an idle two-core machine.
     let token = if setup.profile == Profile::Fast { "    token: 500\n" } else { "" };
     let mut text = format!(
         "totem {{\n    version: 2\n    cluster_name: lab\n    transport: knet\n    crypto_cipher: none\n    \
@@ -122,9 +121,9 @@ fn corosync(setup: &Setup) -> String {
     text
 }
 
-/// A line each: properties, resources, constraints.
+/// Returns three lines of CIB XML: properties, resources and constraints.
 fn resources(setup: &Setup) -> String {
-    // Each look is a shell script of some 50 ms: of many addresses a look each second would take all processors.
+    // Each monitor operation is a shell script of about 50 ms. With many addresses, one a second would use all cores.
     let every = if setup.profile == Profile::Fast { 1.max(setup.more_addresses / 10) } else { 10 };
     let pair =
         |id: &str, name: &str, value: &str| format!("<nvpair id=\"{id}-{name}\" name=\"{name}\" value=\"{value}\"/>");
@@ -133,7 +132,7 @@ fn resources(setup: &Setup) -> String {
         pair("options", "stonith-enabled", "false"),
         pair("options", "no-quorum-policy", "ignore"),
     );
-    // The times that the agents themselves ask for, which every tool writes down; without them Apache may not take long to stop.
+    // Use the timeouts that the agents recommend, as configuration tools do. The default is too short to stop Apache.
     let primitive = |id: &str, kind: &str, attributes: &str, [start, stop]: [u32; 2]| {
         format!(
             "<primitive id=\"{id}\" class=\"ocf\" provider=\"heartbeat\" type=\"{kind}\"><instance_attributes \

@@ -1,5 +1,4 @@
-//! Ours, on one machine of the comparison; and the files in Heartbeat's form, which both read.
-//! Not here: anything that only ours is measured for.
+//! Runs Systole on one node of the comparison, and writes the configuration for both Systole and Heartbeat.
 
 use super::{Product, alive, other, tail};
 use crate::comparison::setup::{Peer, Profile, Setup};
@@ -8,7 +7,7 @@ use std::fmt::Write as _;
 use std::time::SystemTime;
 use systole_lab::{ADDRESS, CLIENT, NAMES, Node, Process, Status};
 
-/// Systole with its daemon.
+/// The Systole daemon on one node.
 #[derive(Debug, Default)]
 pub struct Systole {
     daemon: Option<Process>,
@@ -59,7 +58,7 @@ impl Product for Systole {
     }
 }
 
-/// What a pair has written down after a week without an incident, which makes its verdicts come earlier.
+/// Writes the statistics of a week without incidents, which shorten the failure timeout.
 fn quiet_week(node: &Node, profile: Profile) -> Result<()> {
     let day = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 86_400;
     let longest_ms = if profile == Profile::Tutorial { 2_030 } else { 230 };
@@ -67,14 +66,14 @@ fn quiet_week(node: &Node, profile: Profile) -> Result<()> {
     node.write("/var/lib/heartbeat/silences", &(day - 6..=day).map(line).collect::<String>(), 0o600)
 }
 
-/// As in the state directory: the CRC of a line behind it.
+/// Appends the CRC that state files have on each line.
 fn sealed(text: &str) -> String {
     let step = |sum: u32| if sum & 1 == 1 { (sum >> 1) ^ 0xedb8_8320 } else { sum >> 1 };
     let sum = text.bytes().fold(u32::MAX, |sum, byte| (0..8).fold(sum ^ u32::from(byte), |sum, _| step(sum)));
     format!("{text} {:08x}\n", !sum)
 }
 
-/// ha.cf, haresources and authkeys, for Heartbeat and for ours.
+/// Writes ha.cf, haresources and authkeys for Systole or Heartbeat.
 pub fn files(node: &Node, setup: &Setup) -> Result<()> {
     let serial = if setup.serial { "serial /dev/ttyS0\n" } else { "" };
     let failback = if setup.failback { "on" } else { "off" };
@@ -82,7 +81,7 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
     let names = NAMES.join(" ");
     let ping = match (setup.ping, setup.peer) {
         (false, _) => String::new(),
-        // A program of its own, as its manual has it.
+        // Heartbeat needs ipfail to act on ping nodes.
         (true, Peer::Heartbeat) => {
             format!("ping {CLIENT}\nrespawn hacluster /usr/libexec/heartbeat/ipfail\napiauth ipfail uid=hacluster\n")
         }
@@ -93,7 +92,7 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
     node.write("/etc/ha.d/ha.cf", &text, 0o644)?;
     let mut words = format!("{} IPaddr2::{ADDRESS}/24/eth0:0", NAMES[0]);
     for (number, address) in setup.crowd().into_iter().enumerate() {
-        // Neither reads a line of any length.
+        // Both products limit the length of a line.
         if number % 100 == 99 {
             words.push_str(" \\\n   ");
         }
@@ -108,13 +107,16 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
     node.write("/etc/ha.d/authkeys", &format!("auth 1\n1 {method} {}\n", "c0ffee9876543210".repeat(4)), 0o600)
 }
 
-/// Ours has words for them, and a minute of its own for a machine that starts alone. At `fast` Heartbeat has the least deadtime
-/// at which it held together, idle and under four busy processes.
+/// Returns the timer settings. At `fast`, Heartbeat gets the shortest deadtime at which it is stable under load.
 fn times(setup: &Setup) -> &'static str {
     match (setup.profile, setup.peer) {
         _ if setup.fastest => "#@ profile fastest\nbaud 460800\n",
         (Profile::Tutorial, Peer::Systole | Peer::SystoleWarm) => "#@ profile tutorial\n",
         (Profile::Default, Peer::Systole | Peer::SystoleWarm) => "#@ profile default\n",
+        // `#@ profile fast` requires two links, so spell out its timers.
+        (Profile::Fast, Peer::Systole | Peer::SystoleWarm) if !setup.serial => {
+            "keepalive 10ms\nwarntime 20ms\ndeadtime 30ms\ninitdead 30\n"
+        }
         (Profile::Fast, Peer::Systole | Peer::SystoleWarm) => "#@ profile fast\nbaud 460800\n",
         (Profile::Tutorial, _) => "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\n",
         (Profile::Default, _) => "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 10\n",

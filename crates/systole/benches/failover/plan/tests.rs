@@ -1,4 +1,4 @@
-//! Tests of `plan`: what words choose, and what is not run twice.
+//! Tests the selection, order and estimated duration of the cases.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -24,7 +24,7 @@ fn words_of_one_kind_add_and_of_two_kinds_narrow() {
 }
 
 #[test]
-fn what_is_timed_has_the_machine_for_itself_and_starts_each_set_up_once() {
+fn timed_cases_run_alone_and_start_each_set_up_once() {
     let plan = plan(&options(false, &[])).unwrap();
     let (abreast, timed) = stages(&plan, 2).next().unwrap();
     assert_eq!(abreast, 1);
@@ -41,7 +41,7 @@ fn what_is_timed_has_the_machine_for_itself_and_starts_each_set_up_once() {
 }
 
 #[test]
-fn what_is_watched_goes_profile_by_profile_and_all_products_have_the_same_scenario_at_once() {
+fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
     let plan = plan(&options(false, &["stopped-5", "loss-20"])).unwrap();
     let found: Vec<_> = stages(&plan, 2).collect();
     assert_eq!(found.iter().map(|(abreast, _)| *abreast).collect::<Vec<_>>(), [5, 5, 2]);
@@ -53,7 +53,7 @@ fn what_is_watched_goes_profile_by_profile_and_all_products_have_the_same_scenar
         [Peer::Systole, Peer::Heartbeat, Peer::Keepalived, Peer::Pacemaker]
     );
     assert!(first.iter().all(|planned| planned.scenario.word == "stopped-5"));
-    // Each goes on in its own lab, whichever finishes first.
+    // Each worker keeps its own lab, whichever finishes first.
     for planned in first.iter().rev() {
         let second = next(&mut waiting, Some(planned.setup)).unwrap();
         assert_eq!((second.setup, second.scenario.word), (planned.setup, "loss-20"));
@@ -62,7 +62,7 @@ fn what_is_watched_goes_profile_by_profile_and_all_products_have_the_same_scenar
 }
 
 #[test]
-fn who_has_nothing_left_for_its_own_lab_helps_the_others() {
+fn an_idle_worker_takes_cases_of_another_set_up() {
     let plan = plan(&options(false, &["default", "keepalived", "heartbeat", "stopped-5"])).unwrap();
     let mut waiting: Vec<&Planned> = plan.iter().collect();
     let own = next(&mut waiting, Some(plan[1].setup)).unwrap();
@@ -109,10 +109,28 @@ fn an_unknown_word_is_answered_with_the_known_ones() {
 }
 
 #[test]
-fn the_short_form_stays_below_a_quarter_of_an_hour() {
+fn short_idle_selects_only_the_published_idle_cases() {
+    let plan = plan(&options(true, &["idle"])).unwrap();
+    let cases: Vec<_> = plan.iter().map(|planned| (planned.case.peer, planned.case.profile)).collect();
+    assert_eq!(
+        cases,
+        [
+            (Peer::Systole, Profile::Default),
+            (Peer::SystoleWarm, Profile::Fast),
+            (Peer::Keepalived, Profile::Default),
+            (Peer::Keepalived, Profile::Fast),
+            (Peer::Pacemaker, Profile::Default)
+        ]
+    );
+}
+
+#[test]
+fn the_short_comparison_uses_one_link_and_is_estimated_at_nine_minutes_at_most() {
     let directory = tempfile::tempdir().unwrap();
     let results = Results::open(&directory.path().join("none.jsonl")).unwrap();
     let plan = plan(&options(true, &[])).unwrap();
-    let minutes: u64 = duration(&plan, &results).trim_end_matches(" min").parse().unwrap();
-    assert!(minutes < 15, "{minutes} min");
+    assert_eq!(plan.len(), 3 * 6 + 2 * 2);
+    assert!(plan.iter().all(|planned| !planned.setup.serial));
+    let minutes = minutes(&plan, &results, 2);
+    assert!(minutes <= 9, "{minutes} min");
 }

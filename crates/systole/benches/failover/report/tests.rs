@@ -1,4 +1,4 @@
-//! Tests of `report`: nothing unmeasured looks measured, and a missed bar says so.
+//! Tests that the report shows only what was measured.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -8,39 +8,35 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 fn results(directory: &TempDir, outages: &[f64]) -> Results {
-    results_of("power-cut", directory, outages)
-}
-
-fn results_of(scenario: &str, directory: &TempDir, outages: &[f64]) -> Results {
     let mut results = Results::open(&directory.path().join("results.jsonl")).unwrap();
     for (run, outage) in (1..).zip(outages) {
-        let case = Case { scenario: scenario.into(), profile: Profile::Fast, peer: Peer::SystoleWarm };
+        let case = Case { scenario: "power-cut".into(), profile: Profile::Fast, peer: Peer::SystoleWarm };
         let values = BTreeMap::from([("outage_s".to_owned(), *outage), ("two_s".to_owned(), 0.0)]);
         results.add(Record { case, run, at: 0, version: "v".into(), load: 0.0, values, error: None }).unwrap();
     }
     results
 }
 
-fn verdict(text: &str) -> &str {
-    text.lines().find(|line| line.starts_with("| power cut, fastest, warm ")).unwrap()
-}
-
 #[test]
-fn without_runs_no_figure_stands_anywhere() {
+fn without_runs_there_is_no_table() {
     let directory = tempfile::tempdir().unwrap();
     let text = tables(&results(&directory, &[]));
-    assert_eq!(text.matches("not measured").count(), BARS.len());
-    assert!(!text.contains("reached"), "{text}");
+    assert!(!text.contains('|'), "{text}");
 }
 
 #[test]
-fn the_median_decides_and_a_missed_bar_is_named() {
+fn a_table_shows_median_and_range_of_the_measured_products_only() {
     let directory = tempfile::tempdir().unwrap();
-    let reached = tables(&results_of("power-cut-fastest", &directory, &[0.018, 0.019, 0.5]));
-    assert!(verdict(&reached).contains("0.019 (0.018 to 0.500) s (3 runs) | reached"), "{reached}");
-    let directory = tempfile::tempdir().unwrap();
-    let missed = tables(&results_of("power-cut-fastest", &directory, &[0.030]));
-    assert!(verdict(&missed).contains("**MISSED** by 0.010"), "{missed}");
+    let text = table(Profile::Fast, &results(&directory, &[0.018, 0.5, 0.019]));
+    let lines: Vec<&str> = text.lines().collect();
+    assert_eq!(
+        lines,
+        [
+            "| what | Systole, warm Apache |",
+            "| --- | --- |",
+            "| power failure of the active node | outage 0.019 (0.018 to 0.500) |"
+        ]
+    );
 }
 
 #[test]
@@ -51,8 +47,8 @@ fn what_ran_beside_others_is_marked_and_each_kind_has_its_own_load() {
     (record.case.scenario, record.load) = ("silent".into(), 1.5);
     results.add(record).unwrap();
     let text = tables(&results);
-    assert!(text.contains("| switch silent, carrier stays, and heals \u{2225} |"), "{text}");
-    assert!(text.contains("| power cut of the owner |"), "{text}");
+    assert!(text.contains("| switch port drops all traffic, then recovers \u{2225} |"), "{text}");
+    assert!(text.contains("| power failure of the active node |"), "{text}");
     assert!(text.contains("up to 5 labs at once") || plan::cores() == 1, "{text}");
     assert!(text.contains("All others: one at a time (load average 0.00 in the median, 0.00 at most)"), "{text}");
     assert!(text.contains("(load average 1.50 in the median, 1.50 at most). All others"), "{text}");
@@ -72,13 +68,6 @@ fn what_has_no_figure_is_named() {
         report_only: false,
     };
     let text = missing(&plan::plan(&options).unwrap(), &results(&directory, &[0.020]));
-    assert!(text.ends_with("\n- Systole, warm Apache, fast: planned move: not run yet\n"), "{text}");
-    assert!(!text.contains("power cut"), "{text}");
-}
-
-#[test]
-fn only_what_lies_between_the_markers_changes() {
-    let old = format!("before\n{BEGIN}\nold\n{END}\nafter\n");
-    assert_eq!(between(&old, "new\n").unwrap(), format!("before\n{BEGIN}\nnew\n{END}\nafter\n"));
-    assert!(between("no markers", "new").is_err());
+    assert!(text.ends_with("\n- Systole, warm Apache, fast: switchover: not run yet\n"), "{text}");
+    assert!(!text.contains("power failure"), "{text}");
 }

@@ -1,4 +1,4 @@
-//! Tests of `results`: what a run that was broken off leaves, and how the next one reads it.
+//! Tests resuming from a results file, and the median.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -22,7 +22,15 @@ fn what_is_added_is_read_again_and_failures_do_not_count() {
 }
 
 #[test]
-fn a_product_that_never_rests_has_its_result() {
+fn the_median_of_two_lies_between_them() {
+    assert_eq!(median(&[]), None);
+    assert_eq!(median(&[3.0]), Some(3.0));
+    assert_eq!(median(&[1.0, 2.0]), Some(1.5));
+    assert_eq!(median(&[1.0, 2.0, 9.0]), Some(2.0));
+}
+
+#[test]
+fn an_unstable_product_counts_as_measured() {
     let directory = tempfile::tempdir().unwrap();
     let mut results = Results::open(&directory.path().join("results.jsonl")).unwrap();
     let values = BTreeMap::from([(RESTLESS.to_owned(), 180.0)]);

@@ -1,5 +1,4 @@
-//! Faults that end by somebody's taking over, or by nobody's: power, daemons, services; and moves that were asked for.
-//! Not here: faults that heal by themselves.
+//! Scenarios for failures of power, daemon and service, and for planned moves. See healing.rs for temporary faults.
 
 use super::{Form, Values, count};
 use crate::comparison::peer;
@@ -9,9 +8,9 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{Seen, Side};
 
-/// Longer than a takeover by anybody.
+/// A timeout that exceeds the failover time of every product.
 const LONG: Duration = Duration::from_secs(60);
-/// After it is over: what comes back, or a second holder, shows.
+/// The observation time after a recovery, to catch a move back or a split brain.
 const AFTER: Duration = Duration::from_secs(1);
 
 pub fn power_cut(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
@@ -19,18 +18,18 @@ pub fn power_cut(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     arrived(room, at, owner.other(), LONG)
 }
 
-/// Verdicts come before deadtime only where both media have been up for a minute.
+/// Cuts the power after a minute, because the learnt timeout applies only once both links have been up that long.
 pub fn after_a_minute(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     room.pair.idle(Duration::from_secs(65))?;
     power_cut(room, owner, form)
 }
 
-/// Everything of the product on the owner at once, as `kill -9` with all process ids.
+/// Kills all of the product's processes on the active node at once.
 pub fn daemon_killed(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let pids = room.pids(owner)?;
     let at = Instant::now();
     peer::signal(&pids, Signal::KILL)?;
-    // Nobody knows what comes; two holders come after the other's deadtime.
+    // Products react differently, so wait a fixed time that exceeds every deadtime.
     room.pair.idle(Duration::from_secs(20))?;
     let mut values = Values::new();
     let now = Instant::now();
@@ -68,14 +67,14 @@ pub fn planned(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let member = room.pair.at_mut(owner);
     member.product.welcome(&member.node)?;
     if room.pids(owner)?.is_empty() {
-        // It left by ending.
+        // keepalived switches over by exiting, so restart it.
         let member = room.pair.at_mut(owner);
         member.product.start(&member.node)?;
     }
     Ok(values)
 }
 
-/// The way home alone is counted: the power cut before it is another scenario.
+/// Measures only the failback, not the power failure before it.
 pub fn failback(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let cut = room.power_cut(owner)?;
     arrived(room, cut, owner.other(), LONG)?;
@@ -83,7 +82,7 @@ pub fn failback(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     arrived(room, on, owner, Duration::from_secs(120))
 }
 
-/// Waits for the page of `who`, and counts from `at` on.
+/// Waits until `who` serves steadily, and measures from `at`.
 pub fn arrived(room: &Room, at: Instant, who: Side, limit: Duration) -> Result<Values> {
     room.steady(at, Some(who), limit)?;
     room.pair.idle(AFTER)?;
@@ -92,9 +91,9 @@ pub fn arrived(room: &Room, at: Instant, who: Side, limit: Duration) -> Result<V
     Ok(values)
 }
 
-/// Waits for an outage and its end. Where nothing breaks, the time is up after `limit`.
+/// Waits up to a second for an outage, then up to `limit` for a recovery on either node.
 fn arrived_anywhere(room: &Room, at: Instant, limit: Duration) -> Result<Values> {
-    // The first pages after the signal may have been on their way before it.
+    // Responses that were already in flight can still arrive after the signal.
     let broken = room.pair.stop().until(Duration::from_secs(1), || {
         Ok((room.pair.prober.look(|seen| seen.failed(at, Instant::now())) > 0).then_some(()))
     })?;

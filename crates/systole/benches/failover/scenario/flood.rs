@@ -1,5 +1,4 @@
-//! A stranger sends frames that look right and have no key: what does it cost to refuse them?
-//! Not here: that they move nothing (the hostile and sealed tests).
+//! Measures the cost of rejecting a flood of forged heartbeats.
 
 use super::{Form, Values, idle};
 use crate::comparison::room::Room;
@@ -10,11 +9,12 @@ use systole_lab::{Side, Stranger};
 
 const A_SECOND: u64 = 10_000;
 
-/// The figures of an idle node, during the flood. Each frame is a true one with one byte changed, so the whole check is spent on it.
+/// Measures an idle node during the flood. Each packet is a real heartbeat with one bit flipped, so it needs the full
+/// check.
 pub fn flood(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     let (stranger, from) = (room.pair.lab.stranger("192.168.1.66/24")?, Instant::now());
     room.pair.idle(Duration::from_secs(1))?;
-    let mut bytes = stranger.heard(from).pop().context("no beat was heard")?.bytes;
+    let mut bytes = stranger.heard(from).pop().context("no heartbeat was captured")?.bytes;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     let (ended, logged, begun) = (AtomicBool::new(false), logged(room, owner), Instant::now());
@@ -25,12 +25,12 @@ pub fn flood(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
         (values, sender.join())
     });
     let (mut values, seconds) = (values?, begun.elapsed().as_secs_f64());
-    values.insert("bad_frames_per_s".into(), sent.ok().context("the stranger broke down")?? as f64 / seconds);
+    values.insert("bad_frames_per_s".into(), sent.ok().context("the sender thread panicked")?? as f64 / seconds);
     values.insert("log_bytes_per_min".into(), self::logged(room, owner).saturating_sub(logged) as f64 / seconds * 60.0);
     Ok(values)
 }
 
-/// Gives how many were sent.
+/// Sends packets until `ended` is set, and returns their number.
 fn send(stranger: &Stranger, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
     let (begun, mut sent) = (Instant::now(), 0);
     while !ended.load(Ordering::SeqCst) {

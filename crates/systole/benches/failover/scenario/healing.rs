@@ -1,6 +1,5 @@
-//! Faults that heal: a cable put back, a switch that forwards again, a daemon that runs on. Two observations each: while
-//! it lasts, and from the healing on until all is steady again (names that begin with `back_`).
-//! Not here: random loss.
+//! Scenarios for temporary faults of cable, switch and daemon. Each is measured during the fault, and again after the
+//! repair, under names that begin with `back_`.
 
 use super::{Form, Values, count};
 use crate::comparison::peer;
@@ -10,11 +9,11 @@ use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::Side;
 
-/// How long a link is away: longer than any deadtime here with the takeover after it.
+/// The duration of a link fault. It exceeds every deadtime plus the failover.
 const AWAY: Duration = Duration::from_secs(15);
-/// The shortest watch after a healing: some products let go of everything only seconds later, and for half a minute.
+/// The minimum observation after a repair. Some products stop their resources only seconds later.
 const BACK: Duration = Duration::from_secs(20);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub fn cable(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let at = room.pair.at_mut(owner).node.unplug()?;
@@ -54,19 +53,19 @@ fn stopped(room: &mut Room, owner: Side, span: Duration) -> Result<Values> {
     count(room, "", at, back, &mut values)?;
     peer::signal(&pids, Signal::CONT)?;
     let values = healed(room, back, values)?;
-    // A product may have ended itself over it, and lets its supervisor start it again: the lab is that supervisor.
+    // A product may exit after a stall, and rely on its supervisor to restart it.
     if room.pids(owner)?.is_empty() {
         room.power_cycle(owner)?;
     }
     Ok(values)
 }
 
-/// Watches what the healing itself breaks.
+/// Measures the disruption that the repair itself causes.
 fn healed(room: &Room, back: Instant, mut values: Values) -> Result<Values> {
     room.pair.idle(BACK)?;
-    room.steady(back, None, PATIENCE)?;
+    room.steady(back, None, TIMEOUT)?;
     let two = |limit| room.pair.stop().until(limit, || Ok((room.pair.holders.now()?.len() <= 1).then_some(())));
-    two(PATIENCE)?;
+    two(TIMEOUT)?;
     count(room, "back_", back, Instant::now(), &mut values)?;
     Ok(values)
 }

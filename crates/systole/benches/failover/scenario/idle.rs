@@ -1,5 +1,4 @@
-//! What a product costs while nothing happens: processor, memory, and what it says on the network.
-//! Not here: Apache, the client and the lab, which cost more.
+//! Measures a product's idle processor time, memory and network traffic, without Apache.
 
 use super::{Form, Values};
 use crate::comparison::room::Room;
@@ -7,10 +6,10 @@ use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
 use systole_lab::Side;
 
-/// What /proc counts the time of ended processes in: a hundredth of a second wherever Debian runs.
+/// The clock tick in which /proc reports the processor time of exited children.
 const TICK_NS: u64 = 10_000_000;
 
-/// Owner and standby, for as long as the form wants.
+/// Measures the active node and the standby.
 pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     let span = Duration::from_secs(if form == Form::Whole { 30 } else { 10 });
     let machines = [("", owner), ("standby_", owner.other())];
@@ -33,7 +32,7 @@ pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
         values.insert(format!("{prefix}memory_mib"), memory(&pids)? / 1024.0);
         values.insert(format!("{prefix}processes"), pids.len() as f64);
     }
-    // Then it was not idle, and the figures are of something else.
+    // A move means that the pair was not idle, and invalidates the other values.
     values.insert("moves".into(), room.pair.holders.gained(at, Instant::now())? as f64);
     Ok(values)
 }
@@ -43,15 +42,15 @@ fn sent(room: &mut Room, who: Side) -> Result<[u64; 2]> {
     let directory = "/sys/class/net/eth0/statistics";
     let (packets, bytes) = (format!("{directory}/tx_packets"), format!("{directory}/tx_bytes"));
     let out = room.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
-    let mut numbers = out.lines().map(|line| line.trim().parse().context("the kernel counts in numbers"));
-    let mut next = || numbers.next().context("the kernel counts both")?;
+    let mut numbers = out.lines().map(|line| line.trim().parse().context("invalid interface counter"));
+    let mut next = || numbers.next().context("missing interface counter")?;
     Ok([next()?, next()?])
 }
 
-/// Nanoseconds on a processor of all threads, and of the programs that they have run: a check is often one. A thread that
-/// ended in between takes its time along.
+/// Returns the processor time, in nanoseconds, of all threads and of exited children such as check scripts. The time of
+/// threads that have exited is not counted.
 fn busy(pids: &[u32]) -> u64 {
-    // Behind the name, which may contain anything, `cutime` and `cstime` are the 14th and 15th.
+    // `cutime` and `cstime` are the 14th and 15th fields after the process name, which may contain any character.
     let children = |pid: &u32| {
         let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();
@@ -71,7 +70,7 @@ fn memory(pids: &[u32]) -> Result<f64> {
     let mut total = 0.0;
     for pid in pids {
         let text = std::fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
-        let line = text.lines().find_map(|line| line.strip_prefix("Pss:")).context("the kernel tells no Pss")?;
+        let line = text.lines().find_map(|line| line.strip_prefix("Pss:")).context("smaps_rollup has no Pss line")?;
         total += line.trim().trim_end_matches("kB").trim().parse::<f64>()?;
     }
     Ok(total)

@@ -1,5 +1,4 @@
-//! No failure at all, but a bad network or a busy machine: every move is one too many.
-//! Not here: a network that is gone; that is healing.rs.
+//! Scenarios for packet loss and processor load, in which no group should move.
 
 use super::{Form, Values, count};
 use crate::comparison::room::Room;
@@ -8,12 +7,12 @@ use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
 use systole_lab::Side;
 
-/// Bytes of one short beat on the serial line: the noise is set so that it hits as many beats as the switch loses.
+/// The size of a short heartbeat on the serial link, in bytes. It converts a loss rate into a rate of corrupted bytes.
 const BEAT: f64 = 70.0;
-/// And of one of Heartbeat's, about.
+/// The approximate size of a legacy heartbeat.
 const OPEN_BEAT: f64 = 250.0;
 
-/// At least sixty beats of the slowest product; hundreds at the default.
+/// Returns the observation time. In the whole comparison it covers at least sixty heartbeats of every product.
 fn span(room: &Room, form: Form) -> Duration {
     Duration::from_secs(match (form, room.setup.profile) {
         (Form::Short, _) => 20,
@@ -46,7 +45,7 @@ pub fn all_50(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     lossy(room, owner, form, 50, true)
 }
 
-/// The switch loses, at random, frames from machine to machine; the client's way stays clean.
+/// Drops random packets between the nodes, except ARP. The client's traffic is not affected.
 fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) -> Result<Values> {
     let (here, there) = ports(room, owner)?;
     let rule = |from: &str, to: &str| {
@@ -64,13 +63,13 @@ fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) ->
     let mut values = Values::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     room.pair.cable.noise(0);
-    mend(room)?;
+    stop_dropping(room)?;
     counted?;
     values.insert("watched_s".into(), at.elapsed().as_secs_f64());
     Ok(values)
 }
 
-/// What the owner says is lost, on Ethernet; what it is told arrives. Its serial line stays.
+/// Drops all packets except ARP from the active node to the standby. The other direction keeps working.
 pub fn one_way(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     let (here, there) = ports(room, owner)?;
     drop_frames(room, &format!("iifname {here} oifname {there} meta protocol != arp drop\n"))?;
@@ -78,13 +77,13 @@ pub fn one_way(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     room.pair.idle(if form == Form::Whole { Duration::from_secs(60) } else { span(room, form) })?;
     let mut values = Values::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
-    mend(room)?;
+    stop_dropping(room)?;
     counted?;
     values.insert("watched_s".into(), at.elapsed().as_secs_f64());
     Ok(values)
 }
 
-/// Apache answers late under this; what counts are moves and holders.
+/// Loads all cores. Apache is slow then, so only moves and split brains matter.
 pub fn load(room: &mut Room, _owner: Side, form: Form) -> Result<Values> {
     let busy = room.load(4)?;
     let at = Instant::now();
@@ -103,7 +102,8 @@ pub fn load_and_loss(room: &mut Room, owner: Side, form: Form) -> Result<Values>
 }
 
 fn ports(room: &mut Room, owner: Side) -> Result<(String, String)> {
-    let mut port = |who| Ok::<_, anyhow::Error>(room.pair.at_mut(who).node.port().context("it is on")?.to_owned());
+    let mut port =
+        |who| Ok::<_, anyhow::Error>(room.pair.at_mut(who).node.port().context("the node is powered off")?.to_owned());
     Ok((port(owner)?, port(owner.other())?))
 }
 
@@ -111,9 +111,9 @@ fn drop_frames(room: &Room, rules: &str) -> Result<()> {
     let table = format!(
         "table bridge lab {{\nchain forward {{\ntype filter hook forward priority 0; policy accept;\n{rules}}}\n}}\n"
     );
-    room.pair.lab.on_switch(&["nft", &table])?.ok("nft, which loses frames").map(drop)
+    room.pair.lab.on_switch(&["nft", &table])?.ok("adding the nft rules").map(drop)
 }
 
-fn mend(room: &Room) -> Result<()> {
-    room.pair.lab.on_switch(&["nft", "delete table bridge lab"])?.ok("nft, which loses none any more").map(drop)
+fn stop_dropping(room: &Room) -> Result<()> {
+    room.pair.lab.on_switch(&["nft", "delete table bridge lab"])?.ok("deleting the nft rules").map(drop)
 }

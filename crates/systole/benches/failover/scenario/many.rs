@@ -1,5 +1,4 @@
-//! A power cut with many addresses: when the first and the last of them are up on the other machine.
-//! Not here: the announcement of each; `make bench` measures that for ours.
+//! Measures when the first and the last of many addresses are up after a power failure.
 
 use super::{Form, Values, faults};
 use crate::comparison::room::Room;
@@ -7,20 +6,20 @@ use anyhow::Result;
 use std::time::Duration;
 use systole_lab::Side;
 
-/// One by one and by script, a thousand take minutes.
-const PATIENCE: Duration = Duration::from_secs(400);
+/// Products that run a script for each address need minutes for a thousand.
+const TIMEOUT: Duration = Duration::from_secs(400);
 
 pub fn addresses(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
     let at = room.power_cut(owner)?;
     let name = owner.other().name();
-    let up = room.pair.stop().until(PATIENCE, || room.pair.holders.crowd_up(name))?;
-    let mut values = faults::arrived(room, at, owner.other(), PATIENCE)?;
+    let up = room.pair.stop().until(TIMEOUT, || room.pair.holders.crowd_up(name))?;
+    let mut values = faults::arrived(room, at, owner.other(), TIMEOUT)?;
     match up {
         Some((first, last)) => {
             values.insert("first_to_last_s".into(), last.saturating_duration_since(first).as_secs_f64());
             values.insert("cut_to_last_s".into(), last.saturating_duration_since(at).as_secs_f64());
         }
-        // Not a measured time, but a bound of it.
+        // Record that not all addresses came up before the timeout.
         None => {
             values.insert("addresses_open".into(), 1.0);
         }
