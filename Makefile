@@ -37,8 +37,8 @@ SIM_STRIDE = 50
 FUZZ_SECONDS = 60
 FUZZ_TARGETS =
 
-# What make bench-failover runs: short, or whole, which takes an hour and a half; then products, profiles and scenarios, for
-# example: make bench-failover FAILOVER="whole systole keepalived fast power-cut"
+# The comparison that make bench-failover runs: short (the one in docs/benchmarks.md), or whole (an hour and a half). Products, profiles
+# and scenarios narrow it down: make bench-failover FAILOVER="whole systole keepalived fast power-cut"
 FAILOVER = whole
 
 # The GnuPG key that signs a release: its fingerprint or mail address.

@@ -79,7 +79,7 @@ typed "$upgrade" || fail "the upgrade failed"
 [ "$(heart)" = "$node" ] || fail "the upgrade disturbed the node"
 inside test ! -L "$enabled" || fail "the upgrade enabled a disabled node"
 inside mv /run/enabled "$enabled"
-inside systole restart | grep 'there again' || fail "systole restart did not see the node come back"
+inside systole restart | grep 'running again' || fail "systole restart did not see the node come back"
 [ "$(heart)" != "$node" ] || fail "the old program still runs"
 if ! comes serves || was_deleted; then fail "the upgrade lost the service address"; fi
 

@@ -25,7 +25,7 @@ befall() { # MISFORTUNE NODE
 
 mend() {
     local node off=()
-    note "all is mended"
+    note "all faults are repaired"
     [ -n "${pid[witness]:-}" ] || witness_on
     for node in alpha beta; do
         if [ -z "${pid[$node]:-}" ]; then off+=("$node"); continue; fi
