@@ -136,7 +136,7 @@ fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_
     b.pass_beating(600);
     assert_eq!((b.work(), b.runs("a-other")), (vec![], true), "it is not offered again");
     asked(&mut b, Ask::Standby { which: Which::Foreign });
-    assert!(refused(&b).contains("could not be stopped here"));
+    assert!(refused(&b).contains("failed to stop on this node"));
 }
 
 #[test]
