@@ -59,10 +59,10 @@ fn every_step_of_the_tutorial_works() {
     let mut steps: Vec<u32> = rows.iter().map(|[step, ..]| step.parse().unwrap()).collect();
     steps.dedup();
     assert_eq!(steps, Vec::from_iter(1..=14), "{out}");
-    for &[_, what, outage, two_holders, _, verdict] in &rows {
+    for &[_, what, outage, split_brain, _, verdict] in &rows {
         let holds = match outage {
             "-" => verdict == "PASS" || what.starts_with(NO_SLOW_ANSWER),
-            _ => two_holders == "0 s",
+            _ => split_brain == "0 s",
         };
         assert!(holds, "{what}\n{out}");
     }

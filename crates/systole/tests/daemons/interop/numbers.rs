@@ -57,7 +57,7 @@ pub fn restarted_at_once(kinds: Kinds) {
     pair.beta.start();
     pair.wait("the restart to be noticed", |pair| {
         let log = pair.alpha.original().log();
-        count(&log, "Node beta was started ") + count(&log, "Heartbeat restart on node beta") == 1
+        count(&log, "Node beta was started anew") + count(&log, "Heartbeat restart on node beta") == 1
     });
     pair.friends();
     pair.calm();
