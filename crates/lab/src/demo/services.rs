@@ -32,9 +32,9 @@ pub fn hung(pair: &mut Pair, report: &mut Report) -> Result<()> {
         Ok((!now.is_empty() && now.iter().all(|pid| !old.contains(pid))).then_some(()))
     })?;
     report_restart(pair, report, from, "Apache frozen, restarted in place", HANGS)?;
-    let status = pair.alpha.node.run(&["systole", "status"])?;
+    let status = pair.alpha.node.run(&["systole", "status", "--verbose"])?;
     report.quote(&status.out);
-    report.checked("status names the failed health check", status.out.contains("http://192.168.1.236:80/"));
+    report.checked("status --verbose names the failed health check", status.out.contains("http://192.168.1.236:80/"));
     Ok(())
 }
 
