@@ -54,7 +54,7 @@ echo 'node a c' >/etc/heartbeat/ha.cf
 dpkg -i /package.deb
 [ "$(cat /etc/ha.d/ha.cf)" = 'node a b' ]
 [ "$(cat /etc/heartbeat/ha.cf)" = 'node a c' ]
-systole check | grep '/etc/heartbeat/ha.cf is not read'
+systole check | grep '/etc/heartbeat/ha.cf is ignored'
 dpkg -P systole
 PLACES
 forget

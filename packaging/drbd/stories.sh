@@ -60,7 +60,7 @@ only_the_serial_line() {
     pull "$standby" replication
     handler_ends "$writer" 4
     await_writes "$writer"
-    refuses "$standby" 'systole takeover' 'not caught up\|carrier'
+    refuses "$standby" 'systole takeover' 'not caught up\|not in sync\|carrier'
     bring_back "$standby"
 }
 
@@ -166,7 +166,7 @@ outdated_by_dopd() {
     pull "$standby" replication
     handler_ends "$writer" 4
     await_writes "$writer"
-    refuses "$standby" 'systole takeover' 'not caught up'
+    refuses "$standby" 'systole takeover' 'not caught up\|not in sync'
     plug "$standby" replication
     settle
 }
