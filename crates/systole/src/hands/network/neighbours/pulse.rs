@@ -107,7 +107,7 @@ impl Target {
         for ip in &self.asker.segment.ips {
             if let (IpAddr::V4(ip), Some(echo), Some(sequence)) = (ip, &mut self.echo, ping) {
                 let send = if self.echoed.contains(ip) { Echo::send_again } else { Echo::send };
-                let _ = send(echo, *ip, sequence, b"systole probe");
+                let _ = send(echo, *ip, sequence, b"systole pulse");
             }
             if (arp || ip.is_ipv6()) && self.asker.ask(*ip, Need::Normal) == Ok(Sent::Withheld) {
                 sent = Err(Withheld);
