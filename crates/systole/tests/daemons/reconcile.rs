@@ -37,7 +37,7 @@ fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
     pair.settled("beta");
     pair.never_two(from);
     pair.wait_for_log(&pair.alpha, "another program");
-    pair.wait_for_log(&pair.alpha, "(2 failures on this node within 10 min), to beta");
+    pair.wait_for_log(&pair.alpha, "(2 failures on this node within 10 min); moving to beta");
 }
 
 #[test]

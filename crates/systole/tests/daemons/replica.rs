@@ -151,7 +151,7 @@ fn a_primary_that_dies_while_it_goes_standalone_is_noticed() {
     let pair = in_sync();
     pair.alpha.sh("touch /var/full");
     fit(&pair.alpha, "unknown");
-    pair.wait_for_log(&pair.alpha, "ERROR: db: alone failed");
+    pair.wait_for_log(&pair.alpha, "ERROR: replication of db is failing: db: alone failed");
     pair.alpha.sh("rm /run/primary");
     pair.wait_for_log(&pair.alpha, "it is not running as the primary");
 }

@@ -125,7 +125,7 @@ fn a_service_that_fails_again_and_again_moves_once() {
     pair.settled("beta");
     pair.never_two(from);
     assert_eq!(pair.alpha.apache(), NONE);
-    assert!(pair.alpha.said().contains("(4 failures on this node within 10 min), to beta"), "{}", pair.logs());
+    assert!(pair.alpha.said().contains("(4 failures on this node within 10 min); moving to beta"), "{}", pair.logs());
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     // With its failures cleared, the group fails back to alpha.

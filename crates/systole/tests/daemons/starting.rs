@@ -69,7 +69,10 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
         assert_ne!(property(&systemd, "systoled", "MainPID"), before, "{line}\n{}", said(&systemd));
     }
     let (code, text) = shown(&systemd, "systole restart --config-dir /etc");
-    assert!(code == Some(1) && text.contains("the daemon reads /srv/ha, and not /etc"), "{text}");
+    assert!(
+        code == Some(1) && text.contains("the daemon reads its configuration from /srv/ha, not from /etc"),
+        "{text}"
+    );
 
     // The default directory is still empty. The next start would fail, so the restart is refused.
     good(&systemd, "rm /etc/systemd/system/systoled.service.d/override.conf");

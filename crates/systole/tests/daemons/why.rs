@@ -101,7 +101,7 @@ fn a_planned_move_is_told_on_both_sides() {
     println!("{}{}", pair.alpha.systole(&["why"]).out, pair.beta.systole(&["why"]).out);
     let text = pair.alpha.systole(&["why", KEY]).out;
     assert!(
-        text.contains("runs on beta. Inactive on alpha") && text.contains("requested by an operator, to beta"),
+        text.contains("runs on beta. Inactive on alpha") && text.contains("requested by an operator; moving to beta"),
         "{text}"
     );
 }

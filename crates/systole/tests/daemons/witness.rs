@@ -92,7 +92,9 @@ pub fn no_split_makes_two_owners(pair: &Pair) {
     let cut = pair.alpha.node.silence(true).unwrap();
     pair.page("beta", cut);
     pair.wait("alpha to stop its services", |pair| Ok(pair.alpha.apache().is_empty()));
-    assert!(pair.beta.why().contains("agrees"), "{}", pair.beta.why());
+    // A released version prints "agrees".
+    let why = pair.beta.why();
+    assert!(why.contains("confirmed by") || why.contains("agrees"), "{why}");
     pair.alpha.node.silence(false).unwrap();
     pair.both_active();
     pair.settled("beta");

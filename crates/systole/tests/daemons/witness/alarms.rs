@@ -127,7 +127,7 @@ fn a_split_brain_stays_a_finding_on_both_nodes_until_cleanup() {
     pair.settled("beta");
     shows(&pair, &pair.alpha, 1, "shop ran on both alpha and beta");
     shows(&pair, &pair.beta, 1, "shop ran on both beta and alpha");
-    let text = notification(&pair, "at once");
+    let text = notification(&pair, "runs on both");
     assert!(text.contains("systole cleanup"), "{text}");
 
     let restart_alpha = |pair: &mut Pair| {

@@ -1,4 +1,4 @@
-//! How soon a broken witness or fence shows in `status`, for docs/benchmarks.md. The figures are printed, and none is asserted.
+//! How soon a broken witness or fence shows in `status`. The figures are printed, and none is asserted.
 
 use super::{THIRD, etcd, folders, mounts, s3, three};
 use crate::http::{Server, response};

@@ -168,7 +168,7 @@ fn what_waits_is_bounded_and_opens_no_life_without_a_status() {
     assert!(b.core.peers[&name("a")].candidate.is_none());
 }
 
-/// The newest heartbeat carries the peer's claims, so many later messages must not evict it.
+/// The newest heartbeat carries the peer's claims, and later messages must never evict it.
 #[test]
 fn the_newest_beat_makes_room_for_nothing() {
     let mut b = Beside::joined();
