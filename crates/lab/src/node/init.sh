@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # Sets up one machine inside fresh namespaces. Arguments: name, place for the root, disk directory, program under test
 # (or nothing), serial line (or nothing). Read between the prologue and the epilogue of namespace.rs.
 name=$1 root=$2 disk=$3 program=$4 serial=$5
@@ -53,7 +54,7 @@ fi
 mount -t proc -o nosuid,nodev,noexec lab "$root/proc"
 mount -t sysfs -o ro,nosuid,nodev,noexec lab "$root/sys"
 
-cd "$root"
+cd "$root" || exit
 pivot_root . old
 cd /
 umount -l /old
