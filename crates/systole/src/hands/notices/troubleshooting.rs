@@ -4,13 +4,14 @@ use super::gather::Batch;
 use crate::exit;
 use crate::hands::news::Fact;
 use crate::protocol::FindingKind;
+use std::path::{Path, PathBuf};
 use systole_core::output::{CopyChange, FenceStep, GroupChange};
 use systole_core::readiness::Safeguard;
 use systole_core::status::Partition;
 use systole_core::{Event, Rule, Status};
 
-/// The installed page, because there is no public web site.
-const PAGE: &str = "/usr/share/doc/systole/docs/troubleshooting.md";
+/// The page below the installation prefix. There is no public web site to link to.
+const PAGE: &str = "share/doc/systole/docs/troubleshooting.md";
 /// A notification links to at most this many sections, the most serious first.
 const LINKS_MAX: usize = 3;
 
@@ -127,8 +128,14 @@ pub fn paragraph(sections: &[HelpSection]) -> String {
     if sections.is_empty() {
         return String::new();
     }
-    let links: String = sections.iter().map(|section| format!("  {PAGE}#{}\n", section.anchor())).collect();
+    let page = installed_page(&std::env::current_exe().unwrap_or_default());
+    let links: String = sections.iter().map(|section| format!("  {}#{}\n", page.display(), section.anchor())).collect();
     format!("\nTroubleshooting:\n{links}")
+}
+
+/// Returns the path of the page that is installed with the executable `PREFIX/bin/systole`.
+fn installed_page(executable: &Path) -> PathBuf {
+    executable.ancestors().nth(2).unwrap_or(Path::new("/usr")).join(PAGE)
 }
 
 #[cfg(test)]
@@ -141,8 +148,14 @@ mod tests {
     use std::fs::read_to_string;
 
     #[test]
+    fn link_follows_the_installation_prefix() {
+        let page = super::installed_page("/usr/local/bin/systole".as_ref());
+        assert_eq!(page.to_str(), Some("/usr/local/share/doc/systole/docs/troubleshooting.md"));
+    }
+
+    #[test]
     fn every_anchor_is_a_heading_of_the_installed_page() {
-        let page = PAGE.strip_prefix("/usr/share/doc/systole/").unwrap();
+        let page = PAGE.strip_prefix("share/doc/systole/").unwrap();
         let readme = read_to_string("../../README.md").unwrap();
         assert!(readme.contains(&format!("]({page}")), "packages contain only pages that the README leads to");
         let text = read_to_string(format!("../../{page}")).unwrap();
