@@ -219,7 +219,8 @@ pub const DIRECTIVES: &[Directive] = &[
         "ping_group",
         Form::PingGroup,
         "ping_group gw 192.168.1.1 192.168.1.2",
-        "a name followed by several hosts, which count as one ping node that is up while any of them replies",
+        "a group of ping hosts: a name, then the hosts; it counts as one ping node, which is up while any host \
+         replies",
     ),
     works(
         "stonith",
@@ -305,13 +306,14 @@ pub const DIRECTIVES: &[Directive] = &[
         "max_rexmit_delay",
         Form::Number(u32::MAX),
         "max_rexmit_delay 250",
-        "retransmissions are requested immediately, and each heartbeat carries the full state",
+        "this directive is not needed: lost packets are requested again immediately",
     ),
     needless(
         "hbgenmethod",
         Form::Only(&["file", "time"]),
         "hbgenmethod file",
-        "the generation number is stored in a file, and still increases if the file is lost or the clock is reset",
+        "this directive is not needed: the restart counter in heartbeats always increases, even if its file is \
+         lost or the clock is reset",
     ),
     needless(
         "uuidfrom",

@@ -53,7 +53,11 @@ pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
         let Some(all) = renamed.get(&(diagnostic.file, to.clone())).filter(|all| all.len() > 1) else { continue };
         let all: Vec<&str> = all.iter().map(String::as_str).collect();
         (diagnostic.fix, diagnostic.suggestion) = (None, None);
-        diagnostic.notes.push(format!("`{}` cannot all be typos for `{to}`; correct them manually", all.join("`, `")));
+        diagnostic.notes.push(format!(
+            "`{}` all look like misspellings of `{to}`, so `--fix` cannot tell which is meant; correct them \
+             manually",
+            all.join("`, `")
+        ));
     }
 }
 

@@ -51,7 +51,11 @@ const STEPS: &[(Place, &str, Step)] = &[
         "Test the serial link: \"echo test > /dev/ttyS0\" on one node, \"cat < /dev/ttyS0\" on the other",
         steps::serial,
     ),
-    (Place::Tutorial, "Check and fix the faulty ha.cf, haresources and authkeys of a Heartbeat tutorial", files::step),
+    (
+        Place::Tutorial,
+        "Run `systole check --fix` on an example configuration that contains typical mistakes",
+        files::step,
+    ),
     (Place::Tutorial, "Start Systole on both nodes", steps::start),
     (Place::Tutorial, "Check that Apache runs only on the active node", steps::absent),
     (Place::Tutorial, "Check that the active node serves http://192.168.1.236/", steps::page),

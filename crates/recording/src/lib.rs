@@ -224,7 +224,7 @@ impl fmt::Display for Identical {
         write!(f, "{} inputs, {} outputs, identical", self.inputs, self.outputs)?;
         match self.lost {
             Some(0) => f.write_str("; it continues an earlier file")?,
-            Some(lost) => write!(f, "; it begins after a gap of {lost} inputs or more")?,
+            Some(lost) => write!(f, "; the recording begins after a gap of {lost} inputs or more")?,
             None => {}
         }
         self.end.as_ref().map_or(Ok(()), |why| write!(f, "; recording stopped while the node was still running: {why}"))

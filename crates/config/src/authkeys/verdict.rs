@@ -65,8 +65,11 @@ pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnost
 fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Diagnostic {
     let message = "crc provides no authentication: any host on this network can move or stop your services";
     let active = key.index == ring.active;
-    let label =
-        if active { "only a checksum, with no secret" } else { "accepted even though it is not the signing key" };
+    let label = if active {
+        "only a checksum, with no secret"
+    } else {
+        "this key is accepted even though it is not the signing key"
+    };
     let diagnostic = at(page, Severity::Warning, "crc", span, message).label(label);
     if !active {
         return diagnostic.note("remove this line");
@@ -139,7 +142,7 @@ fn next(page: Page<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> D
     }
     at(page, Severity::Warning, "rotation-unfinished", span, format!("the rotation to key {index} is unfinished"))
         .label("the old key is still accepted")
-        .note("to finish it, run `systole keys rotate` on every node")
+        .note("to finish the key rotation, run `systole keys rotate` on every node")
 }
 
 fn no_such_key(

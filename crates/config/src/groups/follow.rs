@@ -41,7 +41,9 @@ impl Maker<'_> {
             let diagnostic = self.page.at(Severity::Warning, "follow-elsewhere", &follow.span, message);
             let own = Url { host: "127.0.0.1".to_owned(), ..url.clone() };
             self.found.push(
-                diagnostic.label("every node would get the same response").note(format!("use follow=http://{own}")),
+                diagnostic
+                    .label("every node would get the same response, so it cannot show which node is the leader")
+                    .note(format!("use follow=http://{own}")),
             );
         }
     }

@@ -59,10 +59,11 @@ pub fn because(limit: &Limit) -> String {
         Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
         Limit::QuorumInactive => "quorum is configured but not active".to_owned(),
         Limit::FenceUntested => {
-            "a fence device must have passed `systole fence test` and be reachable to raise the level".to_owned()
+            "a fence device must have passed `systole fence test` and be reachable to raise the protection level"
+                .to_owned()
         }
         Limit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
-        Limit::ReplicaNotReady => "a replica must be healthy and in sync to raise the level".to_owned(),
+        Limit::ReplicaNotReady => "a replica must be healthy and in sync to raise the protection level".to_owned(),
         Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
         Limit::None => "this is the highest level".to_owned(),
     }

@@ -65,7 +65,9 @@ impl Cluster {
         }
         if !matches!(self.shelf, Shelf::Written) {
             return Some(
-                "cannot save the write grant: check that the state directory is writable and not full".to_owned(),
+                "cannot save the permission to write without the replica: check that the state directory is \
+                 writable and not full"
+                    .to_owned(),
             );
         }
         if self.promotion(index, copy, peer) == Promotion::Pending {

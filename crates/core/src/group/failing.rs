@@ -91,7 +91,7 @@ impl Cluster {
         let Some(index) = self.index_of(id) else { return };
         if self.life.hands.up && self.groups[index].here() == ClaimState::Blocked {
             let step = self.groups[index].retry_stop(
-                "the resource that failed to stop has exited; repeating the stop to verify that",
+                "the resource that was stuck has exited by itself; running its stop action again to clean up",
                 self.clock.now,
             );
             self.carry_out(index, step);
@@ -110,7 +110,7 @@ impl Cluster {
         let due = self.tried_again_at(index).is_some_and(|at| self.clock.due(at));
         if due && self.groups[index].is_free() {
             let why = if served {
-                "the waiting time after its failure on this node has passed"
+                "retrying the group: the waiting time after its failure on this node has passed"
             } else {
                 "no other node can run it, so this node tries again"
             };

@@ -88,7 +88,9 @@ impl Move {
             Move::Leaving => format!("this node is shutting down{to}"),
             Move::Lapsed => format!("this node stalled until the service address expired{to}"),
             Move::Outvoted => "this node lost quorum, so another node may take over".to_owned(),
-            Move::Outdated => "the peer holds the write grant, so the data on this node may be stale".to_owned(),
+            Move::Outdated => {
+                "the peer was allowed to write without its replica, so the data on this node may be stale".to_owned()
+            }
             Move::Conflict => {
                 format!("split brain resolved: {} keeps the group", target.map_or("the peer", NodeName::as_str))
             }

@@ -245,8 +245,8 @@ impl Group {
             State::Unlooked => "left over from before the daemon started".into(),
             // Resume the stop that the previous hands process began, and keep its reason.
             State::Found(_) | State::Stopping { .. } => std::mem::take(&mut self.account.why),
-            State::Blocked => "retrying the failed stop after the hands process restarted".into(),
-            _ => "found running on this standby after the hands process restarted".to_owned(),
+            State::Blocked => "retrying the failed stop after the daemon's worker process restarted".into(),
+            _ => "found running on this standby after the daemon's worker process restarted".to_owned(),
         };
         self.stop(&why, now)
     }

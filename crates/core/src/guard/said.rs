@@ -53,7 +53,7 @@ impl Said {
         let before = place.and_then(|place| self.kept.get(place));
         let what = match before {
             Some((_, same)) if number.0 == self.newest.0 && *same == digest => return None,
-            Some(_) if number.0 == self.newest.0 => "the number was already used for a different message",
+            Some(_) if number.0 == self.newest.0 => "the sequence number was already used for a different message",
             _ => "the number is out of order",
         };
         let (life, last) = (number.0.0, sequence.0);

@@ -71,7 +71,9 @@ impl Cluster {
             self.voices.contact.extended.is_some_and(|answer| answer.disk_failed) && self.replicas().next().is_some();
         let no_grant = || {
             no_grant.then(|| {
-                "the witness cannot save write grants, because its state directory is full or read-only".to_owned()
+                "the witness cannot allow a primary to continue without its replica, because its state \
+                 directory is full or read-only"
+                    .to_owned()
             })
         };
         let unwritten = || self.is_write_overdue().then(|| not_persisted(&self.settings.me));
@@ -105,7 +107,9 @@ impl Cluster {
                     peer.name
                 )
             }
-            Rule::Pair => "both nodes must first reach the witness for one full deadtime".to_owned(),
+            Rule::Pair => {
+                "quorum is not active yet: both nodes must first reach the witness for one full deadtime".to_owned()
+            }
             Rule::Rising | Rule::Falling => {
                 "the nodes are switching quorum on or off; failover is not possible until they finish".to_owned()
             }

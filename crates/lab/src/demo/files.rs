@@ -14,7 +14,7 @@ const FILES: [(&str, &str); 3] = [
 /// Shows the errors in the original files, fixes them, and verifies the result on both nodes.
 pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
     write_as_printed(pair)?;
-    report.say("  systole check, on the tutorial's original files:");
+    report.say("  systole check, on the example configuration with its mistakes:");
     let check = pair.alpha.node.run(&["systole", "check"])?;
     let words = format!("{}{}", check.out, check.err);
     report.quote(&words);

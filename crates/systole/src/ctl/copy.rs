@@ -90,8 +90,9 @@ enum ReplicaError {
     #[error("systoled runs here; stop it on the standby, then on the primary: systemctl stop systoled")]
     DaemonRuns,
     #[error(
-        "the write grant on this node does not say which node has every commit. Run this on the peer first. If it cannot tell \
-         either, name the node that was the primary last, on both: systole replica remove --primary NODE"
+        "the saved state of this node does not say which node has every commit. Run this on the peer first. If \
+         it cannot tell either, name the node that was the primary last, on both: systole replica remove \
+         --primary NODE"
     )]
     NoGrant,
     #[error("{0} has the write grant, so the other node may lack commits; to keep the data there, switch over first")]
@@ -213,7 +214,11 @@ fn secret(keys: &AuthKeys) -> String {
 /// Runs DRBD's `fence-peer` handler. DRBD suspends writes until it returns.
 pub fn outdate_peer(paths: &Paths) -> ExitCode {
     let Ok(resource) = std::env::var("DRBD_RESOURCE") else {
-        return output::fail(exit::REFUSED, "DRBD_RESOURCE is not set: this is the fence-peer handler of drbd.conf");
+        return output::fail(
+            exit::REFUSED,
+            "DRBD_RESOURCE is not set: this command is meant to be run by DRBD, as the fence-peer handler of \
+             drbd.conf",
+        );
     };
     let client = Client::of(paths).within(HANDLER_WITHIN);
     let ask = |script: &str| client.ask(Ask::Outdate { group: format!("{script}::{resource}") });

@@ -81,7 +81,7 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
         text.push_str("no events yet\n");
     }
     if clocks_differ && lines.iter().any(|line| !line.sure) {
-        text.push_str("~: order estimated from timestamps, corrected for the current clock difference\n");
+        text.push_str("~ marks events whose order is estimated from the clocks of both nodes\n");
     }
     text.extend(remarks(stories).map(|remark| remark + "\n"));
     text

@@ -315,7 +315,8 @@ impl Work for Executor {
         let still = self.shared.commons.stand_still().await;
         self.dropped.drain(..).for_each(lines::Dropped::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
-            self.shared.note(Level::Info, "Removed the rules and routes of an interrupted switchover.".to_owned());
+            self.shared
+                .note(Level::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
         }
         let look = |runner: Arc<Runner>| async move {
             runner.prepare().await;

@@ -293,8 +293,8 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) ->
 }
 
 fn forced_command(is_old: bool) -> Report {
-    let text = "the witness can lose a write grant in a power failure, because its line in authorized_keys is from an \
-         earlier version. Run: systole witness setup";
+    let text = "the witness can forget which node has the current data if it loses power, because its line in \
+         authorized_keys is from an earlier version. Run: systole witness setup";
     if is_old {
         Report::Found(Finding::new(FindingKind::WitnessKey, text))
     } else {

@@ -215,7 +215,7 @@ impl Inbox {
                 if !self.asks.answered(id, answer) {
                     self.log.say(
                         Level::Debug,
-                        &format!("Ignored a response to unknown request {} from the heart process.", id.0),
+                        &format!("Ignored a response to unknown request {} from the daemon's main process.", id.0),
                     );
                 }
             }
@@ -230,7 +230,7 @@ impl Inbox {
             ToHands::RememberPeriods(all) => self.periods.keep(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::RememberGaps { node, observed } => self.observed_gaps(node, observed),
             ToHands::Begin(_) => {
-                self.log.say(Level::Error, "Ignored a duplicate start-up message from the heart process.")
+                self.log.say(Level::Error, "Ignored a duplicate start-up message from the daemon's main process.")
             }
         }
         None

@@ -304,12 +304,12 @@ async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
 /// Reads the start-up message.
 async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<Begin> {
     let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("cannot read from the heart process")?;
-    let Some(line) = line else { bail!("the heart process exited before sending the configuration") };
+    let Some(line) = line else { bail!("the daemon's main process exited before sending the configuration") };
     match serde_json::from_slice(&line)
-        .context("cannot parse the start-up message; the heart process may be a different version")?
+        .context("cannot parse the start-up message; the daemon's main process may be a different version")?
     {
         ToHands::Begin(begin) => Ok(*begin),
-        other => bail!("expected the start-up message from the heart process, but received {other:?}"),
+        other => bail!("expected the start-up message from the daemon's main process, but received {other:?}"),
     }
 }
 

@@ -28,7 +28,10 @@ impl Rule {
             rule: (core.third.is_some())
                 .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
             rights: copies.then(|| {
-                keeping(rights::RIGHTS, "cannot save write grants, so this node cannot run without its replica")
+                keeping(
+                    rights::RIGHTS,
+                    "cannot save which node has the current data, so this node cannot run without its replica",
+                )
             }),
         }
     }

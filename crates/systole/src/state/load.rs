@@ -87,7 +87,7 @@ fn known_uuid<D: Disk>(store: &Store<D>, life: Option<&Life>, warnings: &mut War
     let found = look(store, UUID, forms::uuid);
     let damage = match (found.value, copy) {
         (Some(uuid), Some(copy)) if uuid != copy && differing_bits(uuid, copy) <= DAMAGED_BITS_MAX => {
-            Some(format!("it differs by a few bits from its backup in the file `{LIFE}`"))
+            Some(format!("the file differs by a few bits from its backup copy in the state file `{LIFE}`"))
         }
         (Some(uuid), _) => return Some(uuid),
         (None, _) => found.damage,

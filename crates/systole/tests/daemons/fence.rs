@@ -243,7 +243,7 @@ fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
     }
     rack.wait("a good test", |rack| fence(&rack.pair.alpha)["tested_ms"].is_u64());
     let (_, checked) = rack.systole("check");
-    assert!(checked.contains("they raise the level for shared disks only"), "{checked}");
+    assert!(checked.contains("they raise the protection level for shared disks only"), "{checked}");
     let (code, said) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && said.contains("its heartbeats have stopped"), "{said}");
     // The daemon of alpha may have switched it off too, because it fell silent.

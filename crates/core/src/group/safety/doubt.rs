@@ -156,11 +156,19 @@ impl fmt::Display for Doubt {
                 f.write_str(&unseconded(silent, &format!("there is no quorum without a vote from {voice}")))
             }
             Doubt::LeftAlone { silent, by } => {
-                write!(f, "{} (on {by})", unseconded(silent, "as the last node left it may be running without quorum"))
+                write!(
+                    f,
+                    "{} (on {by})",
+                    unseconded(
+                        silent,
+                        "it was the last node in the cluster, so it may still run the group without quorum"
+                    )
+                )
             }
-            Doubt::BetweenRules { silent } => {
-                f.write_str(&unseconded(silent, "it may not know that the quorum rule has changed"))
-            }
+            Doubt::BetweenRules { silent } => f.write_str(&unseconded(
+                silent,
+                "it may not know yet that quorum was switched on or off, so it may still run the group",
+            )),
             Doubt::NoRight { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
             Doubt::Unfenced { why: Some(why), .. } => f.write_str(why),
             Doubt::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),

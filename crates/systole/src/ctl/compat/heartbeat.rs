@@ -98,7 +98,10 @@ fn read(words: &[String]) -> anyhow::Result<(Act, Vec<&'static str>)> {
                     remarks.push("-v is ignored: run `systole check` to see the parsed configuration");
                     continue;
                 }
-                'M' => bail!("-M is not supported: the peer would rely on a node that never takes over"),
+                'M' => bail!(
+                    "-M is not supported: Systole always manages resources; to pause that, run: systole \
+                     maintenance on"
+                ),
                 'R' | 'C' => bail!("-{letter} is not supported: Heartbeat used it to restart itself"),
                 other => bail!("unknown option -{other}"),
             };

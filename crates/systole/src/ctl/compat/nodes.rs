@@ -40,13 +40,18 @@ pub fn delete() -> ExitCode {
 /// Called as `hb_setweight`.
 pub fn set_weight() -> ExitCode {
     answer("hb_setweight", "<node> <weight>", 2, |_, _| {
-        bail!("nothing was set: haresources does not use weights. A group's home node is the first word of its line")
+        bail!(
+            "nothing was set: Systole has no node weights. To prefer a node for a group, put its name first on \
+             that line of haresources"
+        )
     })
 }
 
 /// Called as `hb_setsite`.
 pub fn set_site() -> ExitCode {
-    answer("hb_setsite", "<node> <site>", 2, |_, _| bail!("nothing was set: haresources does not use sites"))
+    answer("hb_setsite", "<node> <site>", 2, |_, _| {
+        bail!("nothing was set: Systole does not support Heartbeat's node sites, so remove the call of hb_setsite")
+    })
 }
 
 fn list(nodes: &[NodeName]) -> String {

@@ -198,7 +198,10 @@ fn behind(node: &NodeStatus, new: KeyId, step: Step) -> Option<String> {
     Some(match reached {
         _ if !is_there(node) => format!("{name} and this node cannot reach each other"),
         Some(reached) if reached >= step => return None,
-        Some(_) => format!("{name} is a step behind; if its rotation was interrupted, run there: systole keys rotate"),
+        Some(_) => format!(
+            "{name} is a step behind in the key rotation; if its rotation was interrupted, run there: systole \
+             keys rotate"
+        ),
         None if node.keys.is_some_and(|keys| keys.next.is_some()) => {
             format!(
                 "{name} has a different new key; run `systole keys rotate --join` there and paste the key line \

@@ -44,7 +44,7 @@ pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> S
             "This assumes that the fence devices pass their tests. `systole status` shows the current level.\n",
         );
     } else if safeguards.fences {
-        text.push_str("The fence devices are not counted: they raise the level for shared disks only.\n");
+        text.push_str("The fence devices are not counted: they raise the protection level for shared disks only.\n");
     }
     text + "\n"
 }

@@ -166,7 +166,7 @@ pub(super) fn of_level(level: &Level, proposal: Option<&Proposal>) -> String {
     match proposal {
         Some(proposal) => text.push_str(&raise(proposal)),
         None if level.number == 1 && !level.lacks_witness => {
-            text.push_str("This version has no setting that raises the level for this cluster.\n")
+            text.push_str("This version has no setting that raises the protection level for this cluster.\n")
         }
         None => {}
     }

@@ -153,15 +153,19 @@ pub fn limit_words(verdict: Verdict) -> &'static str {
         Verdict::Early => "fast failure detection",
         Verdict::Powerless => "fast failure detection: a direct cable lost its signal, and the host does not respond",
         Verdict::Pulseless => "fast failure detection: the host stopped answering probes",
-        Verdict::Off => "deadtime, because fastdead is off",
+        Verdict::Off => "failover waits for deadtime, because fastdead is off",
         Verdict::NoUse => "deadtime",
-        Verdict::Deaf => "deadtime, because the peer does not receive our heartbeats",
+        Verdict::Deaf => "failover waits for deadtime, because the peer does not receive our heartbeats",
         Verdict::Restarting => "the peer announced a daemon restart",
-        Verdict::Unread => "deadtime, because heartbeats from the peer are being rejected",
-        Verdict::Learning => "deadtime, until heartbeats have been measured for a day",
-        Verdict::NotEarlier => "deadtime, because the measured heartbeat gaps allow no shorter timeout",
-        Verdict::OneLink => "deadtime, because fewer than two links are stable",
-        Verdict::Unwitnessed => "deadtime, because all links may share one switch and no ping node answers",
+        Verdict::Unread => "failover waits for deadtime, because heartbeats from the peer are being rejected",
+        Verdict::Learning => "failover waits for deadtime, until heartbeats have been measured for a day",
+        Verdict::NotEarlier => {
+            "failover waits for deadtime, because the measured heartbeat gaps allow no shorter timeout"
+        }
+        Verdict::OneLink => "failover waits for deadtime, because fewer than two links are stable",
+        Verdict::Unwitnessed => {
+            "failover waits for deadtime, because all links may share one switch and no ping node answers"
+        }
     }
 }
 

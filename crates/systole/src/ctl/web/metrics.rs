@@ -55,7 +55,7 @@ fn findings(page: &mut Page, seen: &Seen) {
         *all.entry(finding.about.identifier()).or_default() |= u8::from(!finding.remark);
     }
     let all = all.iter().map(|(about, weight)| (vec![("about", about.as_str())], *weight));
-    page.gauge("systole_finding", "A finding on this node: 1 needs attention, 0 is informational", all);
+    page.gauge("systole_finding", "A problem found on this node: 1 needs attention, 0 is informational", all);
 }
 
 fn fences(page: &mut Page, seen: &Seen) {
@@ -73,7 +73,7 @@ fn safeguards(page: &mut Page, seen: &Seen) {
     });
     page.gauge(
         "systole_safeguard_healthy",
-        "1 while there is fresh evidence that this quorum, fence, replica, service or standby works",
+        "1 while this quorum, fence device, replica, service or standby has passed a recent check",
         all,
     );
 }
@@ -107,7 +107,11 @@ fn durations(page: &mut Page, status: &Status) {
     names.sort_unstable();
     let pair = names.join(" ");
     let me = vec![("pair", pair.as_str()), ("node", status.node.as_str())];
-    page.gauge("systole_node_info", "The names of this node and of its pair, always 1", [(me, 1)]);
+    page.gauge(
+        "systole_node_info",
+        "Info metric with the names of this node and of its cluster as labels; always 1",
+        [(me, 1)],
+    );
     let each = |ms: &dyn Fn(&GroupStatus) -> u64| -> Vec<_> {
         let groups = status.groups.iter();
         groups
@@ -175,7 +179,8 @@ fn tallies(page: &mut Page, seen: &Seen) {
     page.kind(
         name,
         "histogram",
-        "Time from the last heartbeat of the previous active node, or from the decision, until the group ran here",
+        "Duration of takeovers by this node: from the failed node's last heartbeat (in a switchover, from the \
+         decision to start) until the group ran",
     );
     for (group, tally) in &known {
         let mut sum = 0;

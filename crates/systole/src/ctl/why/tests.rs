@@ -51,7 +51,7 @@ fn a_takeover_is_told_in_sentences_and_times() {
 IPaddr2::192.168.1.236/24/eth0:0 runs here, on alpha (for 2 h 5 min): beta is silent on all links.
 
   Taken over from beta DATE: beta is silent on all links.
-  beta was declared dead after 2.0 s without a heartbeat (deadtime, until heartbeats have been measured for a day).
+  beta was declared dead after 2.0 s without a heartbeat (failover waits for deadtime, until heartbeats have been measured for a day).
   Refused before that, DATE: service alive.
          0.0 ms             last heartbeat received from beta
       2000.0 ms    +2000.0  beta declared dead

@@ -24,7 +24,7 @@ pub(super) enum VerbError {
     Exit { verb: &'static str, status: ExitStatus, said: String },
     #[error("{verb} failed: {error}")]
     Call { verb: &'static str, error: CallError },
-    #[error("`fit` printed `{0}`; expected `complete`, `behind BYTES` or `unknown`")]
+    #[error("the replica script's action `fit` printed `{0}`; expected `complete`, `behind BYTES` or `unknown`")]
     Unclear(String),
 }
 

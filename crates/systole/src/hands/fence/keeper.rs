@@ -125,7 +125,7 @@ impl Keeper {
         for at in 0..self.devices.len() {
             // The node may have recovered, since the previous devices may have taken a minute.
             if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
-                whys.push("the node is sending heartbeats again, so no other device was tried".to_owned());
+                whys.push("the node is sending heartbeats again, so no other fence device was tried".to_owned());
                 break;
             }
             let (switch, evidence) = &self.devices[at];

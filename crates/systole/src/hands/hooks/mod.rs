@@ -95,7 +95,8 @@ impl Hooks {
         let Some(queue) = &self.queue else { return };
         if let Err(TrySendError::Full(lost)) = queue.try_send(Change { node: node.clone(), state, own: self.own }) {
             let text = format!(
-                "rc.d/{STATUS} is {QUEUE} events behind; dropped the event that {} is {}.",
+                "The script rc.d/{STATUS} is too slow, and is {QUEUE} events behind; dropped the event that {} \
+                 is {}.",
                 lost.node,
                 lost.state.as_str()
             );

@@ -115,7 +115,12 @@ async fn a_flood_is_bounded_and_told() {
         place.hooks.told(&state(&format!("node{number}"), NodeState::Up));
     }
     let lost = note(&mut place.notes, "events behind").await;
-    assert!(lost.starts_with("Warn rc.d/status is 64 events behind; dropped the event that node"), "{lost}");
+    assert!(
+        lost.starts_with(
+            "Warn The script rc.d/status is too slow, and is 64 events behind; dropped the event that node"
+        ),
+        "{lost}"
+    );
     place.hooks.close(Duration::ZERO).await;
 }
 

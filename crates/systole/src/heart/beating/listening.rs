@@ -139,7 +139,9 @@ impl Heart {
                     );
                     self.read_keys();
                 }
-                _ => self.hands.log(Level::Info, "signal ignored: set the debug level in ha.cf".into()),
+                _ => {
+                    self.hands.log(Level::Info, "SIGUSR1 and SIGUSR2 are ignored: set the debug level in ha.cf".into())
+                }
             }
         }
     }

@@ -77,7 +77,7 @@ fn what_a_killed_daemon_left_of_a_move_is_swept_away() {
         let mut bench = Bench::one_of_two(vec![group(&stage)], false);
         bench.executor.inspect_all().await;
         assert_eq!((routes().as_str(), tables().trim()), ("", "table netdev site"));
-        bench.note("Removed the rules and routes of an interrupted switchover").await;
+        bench.note("Removed the nftables rules and routes of an interrupted switchover").await;
     });
 }
 
