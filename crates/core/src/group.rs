@@ -135,7 +135,7 @@ pub(crate) struct Account {
 
 impl Group {
     pub(crate) fn new(settings: GroupSettings, copy: Option<Replica>, now: Moment) -> Self {
-        let why = "not yet checked which of its resources run on this node".to_owned();
+        let why = "not yet checked which of the group's resources run on this node".to_owned();
         Group {
             settings,
             state: State::Unlooked,

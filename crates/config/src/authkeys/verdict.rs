@@ -92,7 +92,8 @@ fn weaker_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) 
     );
     at(page, Severity::Warning, code, span, message).label(format!("allowed by `#@ accept {}`", key.index)).note(
         format!(
-            "once every node has `auth {1}`, remove `{0} {2}` and `#@ accept {0}` on all nodes",
+            "once every node has `auth {1}`, remove the old key's line `{0} {2}` and `#@ accept {0}` from \
+             authkeys on all nodes",
             key.index, signs.index, key.method
         ),
     )

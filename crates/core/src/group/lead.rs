@@ -48,7 +48,11 @@ impl Group {
     }
 
     fn lead_said(&self) -> &str {
-        if self.following.said.is_empty() { "the leader check has not run yet" } else { &self.following.said }
+        if self.following.said.is_empty() {
+            "the leader check (`#@ follow=`) has not run yet"
+        } else {
+            &self.following.said
+        }
     }
 
     pub(crate) fn follow_status(&self) -> Option<FollowStatus> {

@@ -52,7 +52,7 @@ impl Cluster {
         });
         if let Some(twin) = twin {
             return Fate::GiveUp(format!(
-                "left over from before the daemon started, and it also runs on {}",
+                "the group's resources were left over from before the daemon started, and it also runs on {}",
                 twin.name
             ));
         }
@@ -64,10 +64,12 @@ impl Cluster {
                 _ => Fate::Wait,
             };
         }
-        let left = |why: &str| Fate::GiveUp(format!("left over from before the daemon started, and {why}"));
+        let left = |why: &str| {
+            Fate::GiveUp(format!("the group's resources were left over from before the daemon started, and {why}"))
+        };
         match self.fitness(index) {
             Fitness::Fit if group.settings.rank(&self.settings.me).is_some() => {}
-            Fitness::Fit => return left("the configuration does not allow it on this node"),
+            Fitness::Fit => return left("`#@ nodes=` in haresources does not allow the group on this node"),
             Fitness::NoCarrier => return left("the interface of its service address has no carrier"),
             Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
         }

@@ -183,7 +183,7 @@ impl Group {
     pub(crate) fn forget_failures(&mut self) -> usize {
         let failed = std::mem::take(&mut self.failures).failed.is_some();
         if failed && matches!(self.state, State::Idle(_)) {
-            self.account.why = "its failure on this node was cleared".into();
+            self.account.why = "the group's failure on this node was cleared".into();
         }
         usize::from(failed) + self.others.crashes.forget()
     }
@@ -207,7 +207,7 @@ impl Group {
                 let runs = matches!(condition, Condition::Running | Condition::Lasts { .. });
                 let was_ailing = self.hold_mut().and_then(|hold| hold.ailing.take());
                 if runs && was_ailing.is_some() {
-                    self.account.why = "it is running again; it was started outside Systole".into();
+                    self.account.why = "the group is running again; it was started outside Systole".into();
                 }
                 if untouched {
                     let still = was_ailing.map_or_else(|| IN_PART.to_owned(), |ailing| ailing.why);
@@ -242,7 +242,7 @@ impl Group {
             _ => {}
         }
         let why = match self.state {
-            State::Unlooked => "left over from before the daemon started".into(),
+            State::Unlooked => "the group's resources were left over from before the daemon started".into(),
             // Resume the stop that the previous hands process began, and keep its reason.
             State::Found(_) | State::Stopping { .. } => std::mem::take(&mut self.account.why),
             State::Blocked => "retrying the failed stop after the daemon's worker process restarted".into(),
@@ -306,7 +306,7 @@ impl Group {
             }
             // The state of the resources is unknown, so stopping them is the only safe action.
             (JobKind::Start | JobKind::Stop | JobKind::Yield, Outcome::Cancelled | Outcome::Found(_)) => {
-                self.stop("its state is unknown because a start or stop was cancelled", now)
+                self.stop("the group's state is unknown because a start or stop was cancelled", now)
             }
             (JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce, _) => Step::default(),
         }

@@ -57,14 +57,16 @@ pub(super) fn nobody_answers(name: &NodeName) -> String {
 
 pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
     let why = match fitness {
-        Fitness::Fit => "it can run the group, but was not selected",
+        Fitness::Fit => "that node can run the group, but was not selected",
         Fitness::NoCarrier => "no carrier on the interface of the service address",
         Fitness::Failed => {
             return format!("the group failed there and will be retried later; fix it, then run: {Cleanup}");
         }
-        Fitness::Unable if group.settings.follows => "it is not the leader that the group follows",
+        Fitness::Unable if group.settings.follows => {
+            "that node is not the leader according to the group's `#@ follow=` check; switch the leader over first"
+        }
         Fitness::Unable if group.copy.is_some() => "its replica is not in sync, or it is not ready to start resources",
-        Fitness::Unable => "it is not ready to start resources",
+        Fitness::Unable => "that node is not ready to start resources",
     };
     why.to_owned()
 }

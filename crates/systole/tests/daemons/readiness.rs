@@ -140,7 +140,9 @@ fn a_standby_that_loses_its_own_address_degrades_both_nodes() {
 #[test]
 fn a_service_network_without_heartbeats_is_probed_and_the_node_at_fault_is_named() {
     let pair = with_separate_heartbeat_link();
-    for (member, evidence) in [(&pair.alpha, &*format!("{CLIENT} does")), (&pair.beta, "no neighbour does either")] {
+    for (member, evidence) in
+        [(&pair.alpha, &*format!("{CLIENT} does answer")), (&pair.beta, "no other host in that subnet answers either")]
+    {
         member.node.silence(true).unwrap();
         both_degraded(&pair, &format!("{evidence}, so check the switch port and the VLAN of {}", member.name()));
         member.node.silence(false).unwrap();

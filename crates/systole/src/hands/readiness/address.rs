@@ -274,8 +274,11 @@ impl ServiceAddress {
         }
         let Target::Port(port) = target else {
             let cause = match neighbour {
-                Some(host) => format!("{host} does, so check the switch port and the VLAN of {active}"),
-                None => format!("no neighbour does either, so check the switch port and the VLAN of {prober} first"),
+                Some(host) => format!("{host} does answer, so check the switch port and the VLAN of {active}"),
+                None => format!(
+                    "no other host in that subnet answers either, so check the switch port and the VLAN of \
+                     {prober} first"
+                ),
             };
             return Some(format!("the service address {ip} on {active} does not answer {prober}; {cause}"));
         };
