@@ -27,7 +27,7 @@ const USUAL: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6940);
 /// Arguments of `systole web`.
 #[derive(Debug, Clone, Args)]
 pub struct WebArgs {
-    /// The address to listen on; port 0 picks a free port [default: #@ web in ha.cf, or 127.0.0.1:6940]
+    /// The address to listen on; port 0 picks a free port [default: as set by `#@ web` in ha.cf, or 127.0.0.1:6940]
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: Option<SocketAddr>,
     /// The file with the access token; required unless listening on loopback [default: webtoken next to ha.cf]
